@@ -24,7 +24,8 @@ def program():
 class Cluster:
     """Nodes of chronik-dev, in a temporary folder, for one client."""
 
-    def __init__(self, binary, nodes=3, settings=()):
+    def __init__(self, binary, nodes=3, settings=(), options=()):
+        self.options = options
         self.binary = binary
         self.nodes = nodes
         self.settings = [*SETTINGS, *settings]
@@ -41,7 +42,7 @@ class Cluster:
     def __enter__(self):
         data = self.folder.name + "/data"
         settings = [word for setting in self.settings for word in ("--set", setting)]
-        started = self.run("up", "-d", "--nodes", str(self.nodes), "--data-dir", data, *settings)
+        started = self.run("up", "-d", "--nodes", str(self.nodes), "--data-dir", data, *settings, *self.options)
         self.bootstrap = started["bootstrap"]
         self.ports = [node["ports"] for node in started["nodes"]]
         return self

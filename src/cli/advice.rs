@@ -90,6 +90,10 @@ impl StartError {
                 let hints = [vec![PORTS.into()], for_port(conflict)].concat();
                 (ControlErrorCode::PortTaken, hints)
             }
+            Self::FixedPortTaken(conflict) => (
+                ControlErrorCode::PortTaken,
+                vec![PORTS.into(), free_port(conflict)],
+            ),
             Self::NodePorts(LeaseError::Taken(_) | LeaseError::Exhausted { .. }) => {
                 let other = "stop that process, or choose other ports: --port-base PORT";
                 (
@@ -110,6 +114,7 @@ impl StartError {
             .fold(ControlError::of(code, self), ControlError::hint);
         match self {
             Self::PortTaken(PortConflict { taken, .. })
+            | Self::FixedPortTaken(PortConflict { taken, .. })
             | Self::NodePorts(
                 LeaseError::Taken(taken) | LeaseError::Exhausted { last: taken, .. },
             ) => error.with_details(details(taken)),
@@ -161,13 +166,6 @@ fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
 
 /// Hints that tell the user how to free a port, or how to use another one.
 pub fn for_port(conflict: &PortConflict) -> Vec<String> {
-    let stop = match &conflict.user {
-        Some(user) => {
-            let down = command(user.as_str(), "down");
-            format!("{down} stops the cluster that uses it")
-        }
-        None => String::from("stop that process"),
-    };
     let evade = match &conflict.stored {
         None => String::from(
             "or choose other ports: --port-base PORT (without it a new cluster finds free ports)",
@@ -180,7 +178,17 @@ pub fn for_port(conflict: &PortConflict) -> Vec<String> {
             )
         }
     };
-    vec![stop, evade]
+    vec![free_port(conflict), evade]
+}
+
+fn free_port(conflict: &PortConflict) -> String {
+    match &conflict.user {
+        Some(user) => {
+            let down = command(user.as_str(), "down");
+            format!("{down} stops the cluster that uses it")
+        }
+        None => String::from("stop that process"),
+    }
 }
 
 fn details(taken: &PortTaken) -> serde_json::Value {

@@ -7,8 +7,8 @@ use clap::{Args, Parser, Subcommand};
 
 use super::render::ColorChoice;
 use super::{
-    bench, completions, consume, doctor, down, env, faults, logs, ls, metrics, net, node, nodes,
-    ports, produce, repair, run, scenario, search, status, topic, ui, up, verify,
+    bench, completions, consume, doctor, down, engine, env, faults, logs, ls, metrics, net, node,
+    nodes, ports, produce, repair, run, scenario, search, status, topic, ui, up, verify,
 };
 
 /// A real, Raft-replicated, Kafka-compatible cluster on this machine.
@@ -100,6 +100,10 @@ pub enum Command {
     Run(run::Args),
     /// Run fault scenarios and check the result
     Scenario(scenario::Args),
+    /// Run a scenario on several engines, and show the figures side by side
+    Compare(scenario::compare::Args),
+    /// Print the file that describes another broker, such as Apache Kafka
+    Engine(engine::Args),
     /// Check this machine for problems, with a fix for each
     Doctor(doctor::Args),
     /// Recover partitions that cannot elect a leader because disks were lost
@@ -127,6 +131,9 @@ pub enum Command {
     /// Run the supervisor of a cluster (internal)
     #[command(hide = true)]
     Supervise,
+    /// Run a node of another engine (internal)
+    #[command(hide = true)]
+    ExecEngine { spec: std::path::PathBuf },
 }
 
 pub const EXIT_CODES: &str = "\

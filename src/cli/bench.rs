@@ -17,7 +17,7 @@ use crate::scenarios::bench::{Bench, BenchError, BenchPlan, BenchReport, Progres
 /// Maximum of `--in-flight` times `--size`. `bench` needs up to twice this much memory.
 const MAX_IN_FLIGHT_BYTES: u64 = 1 << 30;
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Parser)]
 #[command(
     after_help = "Example:\n  chronik-dev bench --messages 200000 --in-flight 500",
     after_long_help = "--in-flight counts unacked records over all partitions of the benchmark's own topic. \
@@ -66,7 +66,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             "--in-flight times --size must be at most 1 GiB",
         ));
     }
-    let report = block_on(measure(printer, args))?;
+    let report =
+        block_on(async { measure(printer, args, &args.target.resolve(printer).await?).await })?;
     let outcome = Outcome::new(data(args, &report)).with_text(text(args, &report));
     if report.given_up > 0 {
         let message = format!(
@@ -82,10 +83,16 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     Ok(outcome.with_warnings(warnings))
 }
 
-async fn measure(printer: &Printer, args: &Args) -> Result<BenchReport, Failure> {
-    let target = args.target.resolve(printer).await?;
-    let failed = |error| failure(&target, &error);
-    let mut bench = Bench::prepare(plan(args, &target)).await.map_err(failed)?;
+/// Runs the benchmark of `bench` without options.
+pub async fn with_defaults(printer: &Printer, target: &Target) -> Result<BenchReport, Failure> {
+    let args: Result<Args, _> = clap::Parser::try_parse_from(["bench"]);
+    let args = args.map_err(|error| Failure::usage(error.to_string()))?;
+    measure(printer, &args, target).await
+}
+
+async fn measure(printer: &Printer, args: &Args, target: &Target) -> Result<BenchReport, Failure> {
+    let failed = |error| failure(target, &error);
+    let mut bench = Bench::prepare(plan(args, target)).await.map_err(failed)?;
     let bar = bar(printer, args.messages);
     let measured = tokio::select! {
         measured = bench.run(|progress| show(&bar, progress)) => measured.map_err(failed),

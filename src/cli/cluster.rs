@@ -66,6 +66,20 @@ impl Cluster {
         Ok(locate(&user_dirs(), &self.name)?)
     }
 
+    /// The spec, for a command that works with our own node only.
+    pub fn spec_of_own_engine(&self, command: &str) -> Result<ClusterSpec, Failure> {
+        let spec = self.spec()?;
+        if spec.engine.is_own() {
+            return Ok(spec);
+        }
+        let message = format!(
+            "`{command}` is not available with engine {}",
+            spec.engine.name()
+        );
+        Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
+            .hint("chronik-dev up -d --cluster OTHER starts a cluster that has it"))
+    }
+
     /// The selected nodes, by default all. The cluster must be running if the selector depends on
     /// the current leader, as `leader` and `follower` do.
     pub async fn nodes(

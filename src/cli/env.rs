@@ -72,8 +72,8 @@ pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         ("CHRONIK_CLUSTER", spec.name.clone()),
         ("BOOTSTRAP_SERVERS", bootstrap.clone()),
         ("KAFKA_BOOTSTRAP_SERVERS", bootstrap),
-        ("CHRONIK_METRICS_URL", url(first.metrics)),
     ];
+    variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
     variables.extend(first.search.map(|port| ("CHRONIK_SEARCH_URL", url(port))));
     variables
 }

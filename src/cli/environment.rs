@@ -48,6 +48,16 @@ pub fn shell() -> Option<String> {
     Some(name.to_string_lossy().into_owned())
 }
 
+/// The directory in a variable that an engine file names, such as `KAFKA_HOME`.
+pub fn directory(key: &str) -> Option<PathBuf> {
+    set(key).map(PathBuf::from)
+}
+
+/// The directories in `PATH`.
+pub fn program_dirs() -> Vec<PathBuf> {
+    std::env::split_paths(&set("PATH").unwrap_or_default()).collect()
+}
+
 /// A directory from an environment variable. The XDG specification says to ignore relative paths.
 fn absolute(key: &str) -> Option<PathBuf> {
     set(key)

@@ -14,6 +14,7 @@ mod consume;
 mod doctor;
 mod down;
 mod duration;
+mod engine;
 mod env;
 mod environment;
 mod faults;
@@ -93,6 +94,9 @@ fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Env(args) => env::run(printer, &args),
         Command::Run(args) => run::run(printer, &args),
         Command::Scenario(args) => scenario::run(printer, &args),
+        Command::Compare(args) => scenario::compare::run(printer, &args),
+        Command::Engine(args) => engine::run(&args),
+        Command::ExecEngine { spec } => engine::exec(&spec),
         Command::Doctor(args) => doctor::run(printer, &args),
         Command::Repair(args) => repair::run(printer, &args),
         Command::Bench(args) => bench::run(printer, &args),

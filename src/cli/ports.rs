@@ -77,7 +77,7 @@ fn rows(args: &Args) -> Result<Vec<Row>, Failure> {
 /// The port plan that `up` tries first for a new cluster.
 pub fn default_plan() -> Result<PortPlan, Failure> {
     let nodes = usize::from(defaults::NODES);
-    let first = plan(nodes, defaults::PORT_BASE, SearchPortUse::On);
+    let first = plan(nodes, defaults::PORT_BASE, &SearchPortUse::On.into());
     first.map_err(|error| Failure::usage(error.to_string()))
 }
 

@@ -63,6 +63,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             args.cluster.choose(printer)
         };
         let handle = cluster.connect().await?;
+        cluster.spec_of_own_engine("repair")?;
         if !args.without.is_empty() {
             give_up(printer, &handle, &args.without).await?;
         }

@@ -7,6 +7,7 @@ use std::process::ExitStatus;
 use serde_json::json;
 
 use super::cluster::user_dirs;
+use super::engine::EngineArgs;
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
 use super::printer::{Format, Printer};
 use super::render::progress::describe;
@@ -37,6 +38,8 @@ pub struct Args {
     #[arg(long, default_value_t = defaults::NODES, value_name = "N",
           value_parser = clap::value_parser!(u16).range(1..=i64::from(defaults::MAX_NODES)))]
     nodes: u16,
+    #[command(flatten)]
+    engine: EngineArgs,
     /// Command and its arguments
     #[arg(last = true, required = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -49,10 +52,10 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 async fn within_cluster(printer: &Printer, args: &Args) -> CommandResult {
-    let name = format!("run-{}-{:04x}", std::process::id(), rand::random::<u16>());
-    let name: ClusterName = name.parse().expect("the name is valid");
+    let name = ClusterName::unique("run");
     let request = LaunchRequest {
         nodes: Some(args.nodes),
+        engine: args.engine.installed()?,
         ..LaunchRequest::ephemeral(name.clone())
     };
     let launched = up::start(&request).await?;

@@ -115,11 +115,11 @@ async fn is_ready(metrics: SocketAddr) -> bool {
 
 /// The search port of each node, with its metrics port, which also serves the health check.
 fn search_ports(cluster: &Cluster) -> Result<Vec<(SocketAddr, SocketAddr)>, Failure> {
-    let spec = cluster.spec()?;
+    let spec = cluster.spec_of_own_engine("search")?;
     let local = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     let ports = spec.ports.0.iter();
     let ports: Vec<(SocketAddr, SocketAddr)> = ports
-        .filter_map(|ports| Some((local(ports.search?), local(ports.metrics))))
+        .filter_map(|ports| Some((local(ports.search?), local(ports.metrics?))))
         .collect();
     if ports.is_empty() {
         let message = format!("cluster {:?} runs without search", spec.name);

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::advice::command;
 use super::cluster::{ClusterNameArgs, user_dirs};
+use super::engine::EngineArgs;
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
 use super::printer::{Format, Printer};
 use super::render::progress::StartProgress;
@@ -102,6 +103,8 @@ pub struct Args {
     /// Show what would be started, and start nothing
     #[arg(long, env = "CHRONIK_DRY_RUN", value_parser = FalseyValueParser::new())]
     dry_run: bool,
+    #[command(flatten)]
+    engine: EngineArgs,
 }
 
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
@@ -161,8 +164,12 @@ async fn until_gone(request: &LaunchRequest) -> Result<(), Failure> {
 
 impl Args {
     fn request(&self) -> Result<LaunchRequest, Failure> {
-        let settings = Settings::parse(self.set.iter().map(String::as_str));
+        let engine = self.engine.installed()?;
+        let stored = || Some(self.cluster.named().spec().ok()?.engine);
+        let running = engine.clone().or_else(stored).unwrap_or_default();
+        let settings = Settings::parse_for(&running, self.set.iter().map(String::as_str));
         Ok(LaunchRequest {
+            engine,
             cluster: self.cluster.named().name,
             nodes: self.nodes,
             home: self.home()?,
@@ -433,6 +440,7 @@ mod tests {
     #[test]
     fn the_ready_line_is_stable() {
         let status = ClusterStatus {
+            engine: None,
             cluster: "dev".into(),
             state: ClusterState::Ready,
             cluster_id: ClusterId::random(),

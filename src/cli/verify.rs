@@ -44,6 +44,7 @@ fn error(history: &History, judgement: &CheckReport) -> Option<Failure> {
     let (exit, code) = match judgement.verdict {
         Verdict::Passed => return None,
         Verdict::Failed => (Exit::Failed, "LAW_BROKEN"),
+        Verdict::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
         Verdict::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
     };
     let of = |result| {

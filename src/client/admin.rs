@@ -13,16 +13,18 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, InitProducerIdRequest, MetadataRequest, TopicName,
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest, InitProducerIdRequest,
+    MetadataRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use super::api::Api;
 use super::connection::{Connection, within};
 use super::error::{CallError, ClientError, ErrorCode};
-use crate::model::TopicId;
+use crate::model::{NodeId, TopicId};
 
 pub use configs::{ConfigEntry, ConfigSource};
 pub use offsets::group_id;
@@ -102,6 +104,20 @@ impl Admin {
         Ok(ClusterView::from_answer(answer).await)
     }
 
+    /// The leader of a KRaft quorum and its epoch. `None` if a controller that does not lead answers.
+    pub async fn quorum_leader(&self) -> Result<Option<(NodeId, u64)>, CallError> {
+        let log = TopicData::default()
+            .with_topic_name(topic_name("__cluster_metadata"))
+            .with_partitions(vec![PartitionData::default()]);
+        let answer = self
+            .call(DescribeQuorumRequest::default().with_topics(vec![log]))
+            .await?;
+        self.check(answer.error_code, None)?;
+        let quorum = self.only(self.only(answer.topics)?.partitions)?;
+        let leader = NodeId::from_broker_id(quorum.leader_id.0).filter(|_| quorum.error_code == 0);
+        Ok(leader.zip(u64::try_from(quorum.leader_epoch).ok()))
+    }
+
     pub async fn init_producer_id(&self) -> Result<ProducerIdentity, CallError> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(None)
@@ -134,7 +150,7 @@ impl Admin {
         self.check(deleted.error_code, deleted.error_message.as_ref())
     }
 
-    async fn call<R: Api>(&self, request: R) -> Result<R::Answer, ClientError> {
+    pub(super) async fn call<R: Api>(&self, request: R) -> Result<R::Answer, ClientError> {
         self.connection.call(request, self.timeout).await
     }
 

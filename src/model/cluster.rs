@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterId, NodeId, Settings};
+use super::{ClusterId, Engine, NodeId, Settings};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -14,47 +14,73 @@ pub enum Service {
     /// `/metrics`, `/health/live`, `/health/ready`, `/status`.
     Metrics,
     Search,
+    /// A second port between the nodes of another engine, for records.
+    Replication,
+    /// The admin API of another engine.
+    Admin,
 }
 
 impl Service {
     /// All services, in the order of a node's ports.
-    pub const ALL: [Self; 4] = [Self::Kafka, Self::Raft, Self::Metrics, Self::Search];
-}
+    pub const ALL: [Self; 6] = [
+        Self::Kafka,
+        Self::Raft,
+        Self::Metrics,
+        Self::Search,
+        Self::Replication,
+        Self::Admin,
+    ];
 
-impl fmt::Display for Service {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+    pub fn name(self) -> &'static str {
+        match self {
             Self::Kafka => "kafka",
             Self::Raft => "raft",
             Self::Metrics => "metrics",
             Self::Search => "search",
-        })
+            Self::Replication => "replication",
+            Self::Admin => "admin",
+        }
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+impl fmt::Display for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodePorts {
     /// On 127.0.0.1, and also on `[::1]` if the host has IPv6.
     pub kafka: u16,
     /// For the connections between nodes; on 127.0.0.1 only.
     pub raft: u16,
-    /// Metrics and health; on loopback.
-    pub metrics: u16,
+    /// Metrics and health; on loopback. `None` for an engine without one.
+    pub metrics: Option<u16>,
     /// On loopback; `None` when search is off.
     pub search: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admin: Option<u16>,
 }
 
 impl NodePorts {
-    /// Each service of this node with its port, in ascending order of the ports.
+    pub fn of(&self, service: Service) -> Option<u16> {
+        match service {
+            Service::Kafka => Some(self.kafka),
+            Service::Raft => Some(self.raft),
+            Service::Metrics => self.metrics,
+            Service::Search => self.search,
+            Service::Replication => self.replication,
+            Service::Admin => self.admin,
+        }
+    }
+
+    /// Each service of this node with its port.
     pub fn services(&self) -> impl Iterator<Item = (Service, u16)> {
-        [
-            Some((Service::Kafka, self.kafka)),
-            Some((Service::Raft, self.raft)),
-            Some((Service::Metrics, self.metrics)),
-            self.search.map(|port| (Service::Search, port)),
-        ]
-        .into_iter()
-        .flatten()
+        let all = Service::ALL.into_iter();
+        all.filter_map(|service| Some((service, self.of(service)?)))
     }
 }
 
@@ -95,6 +121,8 @@ pub struct ClusterSpec {
     pub direct: bool,
     /// Whether the directory is deleted when the cluster stops.
     pub ephemeral: bool,
+    #[serde(default, skip_serializing_if = "Engine::is_own")]
+    pub engine: Engine,
 }
 
 impl ClusterSpec {

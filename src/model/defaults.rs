@@ -93,6 +93,16 @@ pub const ORPHAN_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between attempts to get the ports or data directory of a node that lost its supervisor.
 pub const ORPHAN_RETRY_PAUSE: Duration = Duration::from_millis(5);
 
+/// A cluster of our own nodes must make progress within this time whenever a quorum can communicate.
+pub const PROGRESS_WITHIN: Duration = Duration::from_secs(10);
+/// Each time limit that an engine file does not set: the default request timeout of Kafka's clients.
+pub const ENGINE_LIMIT: Duration = Duration::from_secs(30);
+/// Time limit of a command of `--fault-commands`. Kubernetes gives a pod 30 s to stop.
+pub const FAULT_COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
+/// Acked records in each phase of a scenario: twice what a verdict needs.
+pub const SCENARIO_MESSAGES: u64 = 1_000;
+/// Bytes of each value in a scenario, about the size of a small JSON event.
+pub const SCENARIO_SIZE: u32 = 512;
 /// Duration of `scenario chaos` without `--for`: about eight rounds of faults.
 pub const CHAOS_LASTS: Duration = Duration::from_secs(30);
 

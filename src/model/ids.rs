@@ -62,7 +62,7 @@ impl fmt::Display for ClusterId {
 }
 
 /// The id of one run of a node process; a restarted node has a new one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct BootId(pub u64);
 

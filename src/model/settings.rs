@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::configs::AllowedValues::{self, Between, Boolean, OneOf};
-use super::defaults;
+use super::{Engine, defaults};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncMode {
@@ -33,6 +33,8 @@ pub enum SettingError {
     },
     #[error("{0:?} is not of the form KEY=VALUE")]
     Form(String),
+    #[error("engine {0} has no settings, because its file does not use {{settings}}")]
+    NoSettings(String),
 }
 
 /// Every key and its allowed values.
@@ -69,14 +71,34 @@ pub struct Settings(BTreeMap<String, String>);
 impl Settings {
     /// Parses `KEY=VALUE` words. The last value of a key wins.
     pub fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, SettingError> {
+        Self::parse_for(&Engine::Own, words)
+    }
+
+    /// Like [`Self::parse`]. Other engines check their keys and values themselves.
+    pub fn parse_for<'a>(
+        engine: &Engine,
+        words: impl IntoIterator<Item = &'a str>,
+    ) -> Result<Self, SettingError> {
         let mut settings = Self::default();
         for word in words {
             let (key, value) = word
                 .split_once('=')
                 .ok_or_else(|| SettingError::Form(word.to_owned()))?;
-            settings.set(key.trim(), value.trim())?;
+            let (key, value) = (key.trim(), value.trim());
+            match engine.file() {
+                None => settings.set(key, value)?,
+                Some(file) if file.uses("settings") => {
+                    drop(settings.0.insert(key.into(), value.into()))
+                }
+                Some(file) => return Err(SettingError::NoSettings(file.name.clone())),
+            }
         }
         Ok(settings)
+    }
+
+    /// Adds the values of `newer`, which replace those of the same key.
+    pub fn extend(&mut self, newer: &Self) {
+        self.0.extend(newer.0.clone());
     }
 
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), SettingError> {

@@ -16,7 +16,7 @@ pub enum ReplicaRole {
     Repairing,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub node: NodeId,
     pub cluster_id: ClusterId,
@@ -50,7 +50,7 @@ pub struct StuckReplica {
 }
 
 /// The metadata group, as one node sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataStatus {
     /// `None` if unknown.
     pub leader: Option<NodeId>,

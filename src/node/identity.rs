@@ -203,8 +203,9 @@ mod tests {
             ports: NodePorts {
                 kafka: 1,
                 raft: 2,
-                metrics: 3,
+                metrics: Some(3),
                 search: None,
+                ..NodePorts::default()
             },
             peers: Vec::new(),
             data_dir: dir.to_owned(),

@@ -201,7 +201,8 @@ fn check_ports(spec: &NodeSpec) -> Result<(), FatalError> {
 }
 
 async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
-    let (metrics_port, search_port) = (spec.ports.metrics, spec.ports.search);
+    let no_port = || FatalError::precondition(String::from("the spec has no metrics port"));
+    let (metrics_port, search_port) = (spec.ports.metrics.ok_or_else(no_port)?, spec.ports.search);
     let (log_ends_sender, log_ends) = mpsc::channel(LOG_ENDS);
     let applier = MetadataApplier::default();
     let noop_term = applier.noop_term.subscribe();

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::lease::{LeaseError, PortLease, PortTaken, lease};
 use super::locks::PortLocks;
-use super::plan::{SearchPortUse, highest_base, plan};
+use super::plan::{PortLayout, highest_base, plan};
 use crate::model::defaults::{PORT_BASE, PORT_MOVE};
 
 /// The lowest base port of an ephemeral cluster: the start of the range of the crate `portpicker`.
@@ -37,25 +37,25 @@ pub struct AcquiredPorts {
 pub fn acquire(
     locks: &PortLocks,
     nodes: usize,
-    search: SearchPortUse,
+    layout: &PortLayout,
     policy: PlanPolicy,
 ) -> Result<AcquiredPorts, LeaseError> {
     match policy {
         PlanPolicy::Asked(base) => {
-            let lease = lease(locks, plan(nodes, base, search)?)?;
+            let lease = lease(locks, plan(nodes, base, layout)?)?;
             Ok(AcquiredPorts { lease, moved_by: 0 })
         }
         PlanPolicy::Default => {
             let highest = highest_base(nodes)?;
             let bases = (PORT_BASE..=highest).step_by(PORT_MOVE.into());
-            let (lease, base) = first_free(locks, nodes, search, bases)?;
+            let (lease, base) = first_free(locks, nodes, layout, bases)?;
             let moved_by = base - PORT_BASE;
             Ok(AcquiredPorts { lease, moved_by })
         }
         PlanPolicy::Random => {
             let highest = highest_base(nodes)?.min(RANDOM_TO - 1);
             let bases = (0..RANDOM_TRIES).map(|_| random_base(highest));
-            let (lease, _) = first_free(locks, nodes, search, bases)?;
+            let (lease, _) = first_free(locks, nodes, layout, bases)?;
             Ok(AcquiredPorts { lease, moved_by: 0 })
         }
     }
@@ -64,16 +64,19 @@ pub fn acquire(
 fn first_free(
     locks: &PortLocks,
     nodes: usize,
-    search: SearchPortUse,
+    layout: &PortLayout,
     bases: impl Iterator<Item = u16>,
 ) -> Result<(PortLease, u16), LeaseError> {
     let mut last: Option<PortTaken> = None;
     let mut tried = 0;
     for base in bases {
         tried += 1;
-        match lease(locks, plan(nodes, base, search)?) {
+        match lease(locks, plan(nodes, base, layout)?) {
             Ok(lease) => return Ok((lease, base)),
-            Err(LeaseError::Taken(taken)) => last = Some(taken),
+            // Every plan contains the fixed ports.
+            Err(LeaseError::Taken(taken)) if layout.fixed(taken.service).is_none() => {
+                last = Some(taken)
+            }
             Err(other) => return Err(other),
         }
     }

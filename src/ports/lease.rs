@@ -52,20 +52,35 @@ pub enum LeaseError {
 #[derive(Debug)]
 pub struct PortLease {
     plan: PortPlan,
-    _reserved: Vec<ReservedPort>,
+    reserved: Vec<ReservedPort>,
 }
 
 /// A port with its lock and its bound sockets. The field order matters: the sockets are dropped
 /// before the lock, so that the next supervisor finds the port free.
 #[derive(Debug)]
 struct ReservedPort {
-    _sockets: Vec<Socket>,
+    sockets: Vec<Socket>,
     _lock: PortLock,
 }
 
 impl PortLease {
     pub fn plan(&self) -> &PortPlan {
         &self.plan
+    }
+
+    /// Lets another engine bind the ports. Java and most other servers set SO_REUSEADDR but not
+    /// SO_REUSEPORT, so their bind succeeds only if the reservation has SO_REUSEADDR, too. That is
+    /// enough on Linux only; elsewhere the sockets are closed, and the locks remain.
+    pub fn allow_reuse(&mut self) -> io::Result<()> {
+        for port in &mut self.reserved {
+            if !cfg!(target_os = "linux") {
+                port.sockets.clear();
+            }
+            for socket in &port.sockets {
+                socket.set_reuse_address(true)?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -79,7 +94,7 @@ pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError>
     let reserved: Result<Vec<ReservedPort>, LeaseError> = reserved.collect();
     Ok(PortLease {
         plan,
-        _reserved: reserved?,
+        reserved: reserved?,
     })
 }
 
@@ -144,7 +159,7 @@ fn reserve_port(
         .map(|family| reserve(port, *family))
         .collect();
     Ok(ReservedPort {
-        _sockets: sockets.map_err(refused)?,
+        sockets: sockets.map_err(refused)?,
         _lock: lock,
     })
 }

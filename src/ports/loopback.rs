@@ -61,8 +61,8 @@ pub fn families() -> &'static [Family] {
 /// The families that a service binds. Raft connections between nodes use only IPv4.
 pub fn families_of(service: Service, available: &[Family]) -> &[Family] {
     match service {
-        Service::Raft => &[Family::V4],
-        Service::Kafka | Service::Metrics | Service::Search => available,
+        Service::Raft | Service::Replication => &[Family::V4],
+        Service::Kafka | Service::Metrics | Service::Search | Service::Admin => available,
     }
 }
 

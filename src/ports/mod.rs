@@ -27,4 +27,4 @@ pub use holder::{PortHolder, holder_of};
 pub use lease::{LeaseError, PortLease, PortTaken, find_taken, lease};
 pub use locks::{LockError, PortLocks, create_private};
 pub use loopback::{ACCEPT_PAUSE, Family, accept, bind_listener, bind_loopback, families};
-pub use plan::{SearchPortUse, plan};
+pub use plan::{PortLayout, SearchPortUse, plan};

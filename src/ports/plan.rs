@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::defaults::{MAX_NODES, PORT_BASE, PORT_CEILING, PORT_STRIDE};
-use crate::model::{NodePorts, PortPlan};
+use crate::model::{Engine, NodePorts, PortPlan, Service};
 
-/// Distance from a node's Kafka port to its search port, which is the highest port of the node.
+/// Distance from a node's Kafka port to its search port, the highest port of our own node.
 const LAST_SERVICE: u16 = 3;
 
 const _: () = assert!(LAST_SERVICE < PORT_STRIDE, "nodes' ports must not overlap");
@@ -41,9 +41,57 @@ pub enum PlanError {
     },
 }
 
+/// Which ports the nodes of a cluster have.
+#[derive(Debug, Clone)]
+pub struct PortLayout {
+    pub search: SearchPortUse,
+    pub engine: Engine,
+}
+
+impl From<SearchPortUse> for PortLayout {
+    fn from(search: SearchPortUse) -> Self {
+        Self {
+            search,
+            engine: Engine::Own,
+        }
+    }
+}
+
+impl PortLayout {
+    /// The number to which the engine adds a node's id, if the port cannot be chosen.
+    pub fn fixed(&self, service: Service) -> Option<u16> {
+        Some(*self.engine.file()?.fixed_ports.get(&service)?.get_ref())
+    }
+
+    fn has(&self, service: Service) -> bool {
+        match (self.engine.file(), service) {
+            (Some(file), _) => file.has_port(service),
+            (None, Service::Search) => self.search == SearchPortUse::On,
+            (None, Service::Replication | Service::Admin) => false,
+            (None, _) => true,
+        }
+    }
+
+    fn ports(&self, base: u16, position: u16) -> NodePorts {
+        let port = |service| match self.fixed(service) {
+            Some(fixed) => fixed + position + 1,
+            None => base + position * PORT_STRIDE + service as u16,
+        };
+        let optional = |service| self.has(service).then(|| port(service));
+        NodePorts {
+            kafka: port(Service::Kafka),
+            raft: port(Service::Raft),
+            metrics: optional(Service::Metrics),
+            search: optional(Service::Search),
+            replication: optional(Service::Replication),
+            admin: optional(Service::Admin),
+        }
+    }
+}
+
 /// The plan of `nodes` nodes from port `base`: node i has its Kafka port at base + 100·(i-1), then
-/// Raft, metrics and search on the next three ports.
-pub fn plan(nodes: usize, base: u16, search: SearchPortUse) -> Result<PortPlan, PlanError> {
+/// the other services, in the order of [`Service::ALL`].
+pub fn plan(nodes: usize, base: u16, layout: &PortLayout) -> Result<PortPlan, PlanError> {
     let highest_base = highest_base(nodes)?;
     if base == 0 {
         return Err(PlanError::Zero);
@@ -58,7 +106,7 @@ pub fn plan(nodes: usize, base: u16, search: SearchPortUse) -> Result<PortPlan, 
             highest_base,
         });
     }
-    let of_node = |position: u16| ports_from(base + position * PORT_STRIDE, search);
+    let of_node = |position: u16| layout.ports(base, position);
     Ok(PortPlan((0..nodes).map(of_node).collect()))
 }
 
@@ -71,18 +119,6 @@ pub fn highest_base(nodes: usize) -> Result<u16, PlanError> {
     Ok(PORT_CEILING - 1 - (count - 1) * PORT_STRIDE - LAST_SERVICE)
 }
 
-fn ports_from(kafka: u16, search: SearchPortUse) -> NodePorts {
-    NodePorts {
-        kafka,
-        raft: kafka + 1,
-        metrics: kafka + 2,
-        search: match search {
-            SearchPortUse::On => Some(kafka + LAST_SERVICE),
-            SearchPortUse::Off => None,
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -92,10 +128,15 @@ mod tests {
 
     #[test]
     fn the_default_plan_is_the_known_one() {
-        let plan = plan(3, PORT_BASE, SearchPortUse::On).unwrap();
+        let plan = plan(3, PORT_BASE, &SearchPortUse::On.into()).unwrap();
         let third = plan.of(NodeId(3));
         assert_eq!(
-            (third.kafka, third.raft, third.metrics, third.search),
+            (
+                third.kafka,
+                third.raft,
+                third.metrics.unwrap(),
+                third.search
+            ),
             (9292, 9293, 9294, Some(9295))
         );
         assert_eq!(plan.of(NodeId(1)).raft, 9093);
@@ -103,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_hundred_nodes_fit_without_a_collision() {
-        let plan = plan(100, PORT_BASE, SearchPortUse::On).unwrap();
+        let plan = plan(100, PORT_BASE, &SearchPortUse::On.into()).unwrap();
         let ports: BTreeSet<u16> = plan
             .0
             .iter()
@@ -115,21 +156,24 @@ mod tests {
 
     #[test]
     fn a_plan_without_search_has_no_search_port() {
-        let plan = plan(1, 9092, SearchPortUse::Off).unwrap();
+        let plan = plan(1, 9092, &SearchPortUse::Off.into()).unwrap();
         assert_eq!(plan.of(NodeId(1)).search, None);
     }
 
     #[test]
     fn what_cannot_be_planned_is_refused() {
-        assert_eq!(plan(0, 9092, SearchPortUse::On), Err(PlanError::Nodes(0)));
         assert_eq!(
-            plan(101, 9092, SearchPortUse::On),
+            plan(0, 9092, &SearchPortUse::On.into()),
+            Err(PlanError::Nodes(0))
+        );
+        assert_eq!(
+            plan(101, 9092, &SearchPortUse::On.into()),
             Err(PlanError::Nodes(101))
         );
-        assert_eq!(plan(1, 0, SearchPortUse::On), Err(PlanError::Zero));
+        assert_eq!(plan(1, 0, &SearchPortUse::On.into()), Err(PlanError::Zero));
         let highest = highest_base(3).unwrap();
-        assert!(plan(3, highest, SearchPortUse::On).is_ok());
-        let error = plan(3, highest + 1, SearchPortUse::On).unwrap_err();
+        assert!(plan(3, highest, &SearchPortUse::On.into()).is_ok());
+        let error = plan(3, highest + 1, &SearchPortUse::On.into()).unwrap_err();
         assert!(matches!(
             error,
             PlanError::Ceiling {
@@ -137,6 +181,6 @@ mod tests {
                 ..
             }
         ));
-        assert!(plan(100, u16::MAX, SearchPortUse::On).is_err());
+        assert!(plan(100, u16::MAX, &SearchPortUse::On.into()).is_err());
     }
 }

@@ -17,7 +17,7 @@ fn locks() -> (TempDir, PortLocks) {
 }
 
 fn random(locks: &PortLocks, nodes: usize) -> PortLease {
-    acquire(locks, nodes, SearchPortUse::On, PlanPolicy::Random)
+    acquire(locks, nodes, &SearchPortUse::On.into(), PlanPolicy::Random)
         .unwrap()
         .lease
 }
@@ -124,11 +124,11 @@ fn a_stranger_on_one_family_only_is_noticed_and_named() {
         let plan = lease.plan().clone();
         drop(lease);
         let ports = plan.of(NodeId(1));
-        let _stranger = TcpListener::bind(family.address(ports.metrics)).unwrap();
+        let _stranger = TcpListener::bind(family.address(ports.metrics.unwrap())).unwrap();
         let found = taken(super::lease(&locks, plan));
         assert_eq!(
             (found.port, found.service),
-            (ports.metrics, Service::Metrics)
+            (ports.metrics.unwrap(), Service::Metrics)
         );
         assert_eq!(found.node, NodeId(1));
         if cfg!(target_os = "linux") {
@@ -171,7 +171,7 @@ fn launchers_of_the_same_instant_never_overlap() {
         let start = Barrier::new(2);
         let launch = || {
             start.wait();
-            acquire(&locks, 3, SearchPortUse::On, PlanPolicy::Default).unwrap()
+            acquire(&locks, 3, &SearchPortUse::On.into(), PlanPolicy::Default).unwrap()
         };
         let (one, two) = std::thread::scope(|scope| {
             let one = scope.spawn(launch);
@@ -193,7 +193,12 @@ fn a_base_that_was_asked_for_does_not_move() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
     let base = lease.plan().of(NodeId(1)).kafka;
-    let asked = acquire(&locks, 1, SearchPortUse::Off, PlanPolicy::Asked(base));
+    let asked = acquire(
+        &locks,
+        1,
+        &SearchPortUse::Off.into(),
+        PlanPolicy::Asked(base),
+    );
     let found = taken(asked.map(|acquired| acquired.lease));
     assert_eq!(found.port, base);
     let text = found.to_string();

@@ -38,6 +38,9 @@ pub enum ScenarioError {
     /// The scenario cannot run on this cluster.
     #[error("{0}")]
     Unsupported(String),
+    /// A command of `--fault-commands` failed.
+    #[error("`{command}` failed: {why}")]
+    Command { command: String, why: String },
     /// The scenario needs search, and the cluster runs without it.
     #[error("search is off: the cluster was created with --no-search")]
     SearchOff,

@@ -51,11 +51,21 @@ pub fn unnamed_file(dir: &Path) -> io::Result<File> {
     let name = format!(".chronik-sync-{}", uuid::Uuid::new_v4().simple());
     let path = dir.join(name);
     let file = OpenOptions::new()
+        .read(true)
         .write(true)
         .create_new(true)
         .open(&path)?;
     std::fs::remove_file(&path)?;
     Ok(file)
+}
+
+/// The resident memory of a process in MiB, from the text of its `/proc/PID/status`.
+pub fn resident(status: &str) -> Option<u64> {
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kilobytes: u64 = line.split_whitespace().next()?.parse().ok()?;
+    Some(kilobytes.div_ceil(1_024))
 }
 
 /// The load average of the last minute, if the system provides it.

@@ -8,7 +8,7 @@ pub mod catalogue;
 pub mod checker;
 mod error;
 pub mod history;
-mod invariant;
+
 pub mod machine;
 pub mod metrics;
 mod nemesis;
@@ -16,5 +16,6 @@ pub mod report;
 pub mod runner;
 pub mod workload;
 
+pub use crate::model::Invariant;
 pub use error::ScenarioError;
-pub use invariant::Invariant;
+pub use nemesis::FaultCommands;

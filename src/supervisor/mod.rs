@@ -15,6 +15,7 @@
 
 mod actor;
 mod control;
+mod engine;
 mod error;
 mod event;
 mod network;
@@ -38,7 +39,9 @@ pub use process::launcher::{
     StopOutcome, SupervisorProcess, launch, launcher_gone, read_request, write_events,
 };
 pub use process::log_tail::{escape, is_error, last_line};
-pub use process::spawn::{Spawner, StdoutTarget, user_command};
+pub use process::spawn::{
+    ExitWatcher, Spawner, StdoutTarget, exec_engine, shell_command, user_command,
+};
 pub use process::{exit::LastErrors, exit::ProcessExit, termination_signals::TerminationSignals};
 pub use run::supervise;
 pub use startup::prepare::{DryRun, PortConflict, StartError, dry_run, refuse_contradiction};

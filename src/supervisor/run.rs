@@ -86,7 +86,8 @@ pub async fn run(
     let socket = ControlSocket::bind(&socket).map_err(system("bind the control socket"))?;
     let prepared = prepare(user_dirs, claimed, request).await?;
     announce(&cluster_events, &prepared);
-    let relays = (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports));
+    let relays =
+        (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine));
     let relays = relays.transpose().map_err(system("start the relays"))?;
     let supervisor = Supervisor::new(
         prepared,

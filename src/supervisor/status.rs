@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::event::StartPhase;
 use super::process::exit::LastErrors;
 use crate::client::LeaderlessPartition;
+use crate::client::status::StatusPort;
 use crate::model::{ClusterId, NodeId, NodePorts, ReplicaRole};
 
 /// A completed phase of the start.
@@ -78,6 +79,9 @@ pub struct ClusterStatus {
     pub cluster: String,
     pub state: ClusterState,
     pub cluster_id: ClusterId,
+    /// The name of the engine; absent for our own node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine: Option<String>,
     /// The leader of the metadata group, if known.
     pub leader: Option<String>,
     /// The term of the metadata leader.
@@ -145,7 +149,7 @@ pub struct NodePartitionStats {
     /// Records that the replicas on this node lack, in all partitions together; `None` if a leader
     /// does not answer.
     pub lag: Option<u64>,
-    /// Milliseconds since the node's process started.
+    /// Milliseconds since the node's process started; 0 with another engine.
     pub uptime_ms: u64,
 }
 
@@ -183,6 +187,11 @@ impl ClusterStatus {
             let left = fault.ends_at.map(|at| at.saturating_duration_since(now));
             fault.ends_in_ms = left.map(|left| left.as_secs_f64() * 1e3);
         }
+    }
+
+    pub fn status_port(&self, node: &NodeView) -> StatusPort {
+        let own = node.ports.metrics.filter(|_| self.engine.is_none());
+        own.map_or(StatusPort::Kafka(node.ports.kafka), StatusPort::Http)
     }
 
     pub fn ready_nodes(&self) -> usize {

@@ -71,6 +71,7 @@ impl<'a> Loaded<'a> {
         let loaded = Self {
             cluster,
             context: RunContext {
+                acks: chronik_dev::client::producer::Acks::All,
                 recorder: recorder.expect("nothing is written"),
                 brokers: brokers(NODES.map(|node| (node, cluster.kafka(node)))),
                 leaders: Leaders::default(),
@@ -295,6 +296,7 @@ impl<'a> Loaded<'a> {
 
 fn header() -> Header {
     Header {
+        engine: None,
         version: VERSION,
         scenario: String::from("integration test"),
         seed: 0,

@@ -4,6 +4,7 @@
 //! behind.
 
 use std::io::{BufRead, BufReader, Lines, Seek, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -37,6 +38,14 @@ impl User {
         self.home.path().join(path)
     }
 
+    /// Writes a file that may be executed, and returns its path.
+    pub(crate) fn file(&self, name: &str, text: &str) -> String {
+        let path = self.path(name);
+        std::fs::write(&path, text).unwrap();
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o700)).unwrap();
+        path.display().to_string()
+    }
+
     /// The directory of the cluster `dev`.
     pub(crate) fn cluster(&self) -> PathBuf {
         self.path("data/chronik-dev/clusters/dev")
@@ -54,6 +63,7 @@ impl User {
             .env("XDG_RUNTIME_DIR", self.path("run"))
             .env("TMPDIR", self.path("tmp"))
             .env_remove("CLICOLOR_FORCE")
+            .env_remove("KAFKA_HOME")
             .stdin(Stdio::null());
         command
     }

@@ -19,6 +19,7 @@ const RECORDS: u32 = 600;
 
 fn header() -> Header {
     Header {
+        engine: None,
         version: VERSION,
         scenario: String::from("topic-replication"),
         seed: 7,

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::user::User;
 
 /// All commands and subcommands.
-const COMMANDS: [&str; 38] = [
+const COMMANDS: [&str; 41] = [
     "up",
     "down",
     "status",
@@ -36,6 +36,9 @@ const COMMANDS: [&str; 38] = [
     "env",
     "run",
     "scenario",
+    "compare",
+    "engine",
+    "engine show",
     "doctor",
     "repair",
     "bench",

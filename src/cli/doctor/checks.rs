@@ -354,7 +354,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let locks = UserDirs::port_locks().unwrap();
-        let free = ports::acquire(&locks, 1, SearchPortUse::On, PlanPolicy::Random).unwrap();
+        let free =
+            ports::acquire(&locks, 1, &SearchPortUse::On.into(), PlanPolicy::Random).unwrap();
         let plan = free.lease.plan().clone();
         drop(free);
         let findings = examine(&user_dirs, &plan, PortPlanOwner::New);

@@ -93,7 +93,10 @@ scrape_configs:
 }
 
 fn target(ports: NodePorts) -> String {
-    format!("127.0.0.1:{}", ports.metrics)
+    format!(
+        "127.0.0.1:{}",
+        ports.metrics.expect("our own node has this port")
+    )
 }
 
 /// Reads the manifest. A damaged manifest counts as empty, so the export fails instead of
@@ -145,8 +148,9 @@ mod tests {
         let ports = |node: u16| NodePorts {
             kafka: base + 100 * node,
             raft: base + 1,
-            metrics: base + 2 + 100 * node,
+            metrics: Some(base + 2 + 100 * node),
             search: None,
+            ..NodePorts::default()
         };
         vec![(NodeId(1), ports(0)), (NodeId(3), ports(2))]
     }

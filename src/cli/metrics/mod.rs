@@ -82,7 +82,7 @@ fn parse_over(text: &str) -> Result<Duration, String> {
 
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
-    let spec = cluster.spec()?;
+    let spec = cluster.spec_of_own_engine("metrics")?;
     block_on(async {
         if args.export.is_none() {
             // If the cluster is stopped, `connect` returns a better error than "no node answers".

@@ -64,7 +64,10 @@ fn steps_in(elapsed: Duration, over: Duration) -> u32 {
 /// Scrapes a node. `at` is the time of the response, because the node reads its counters when it
 /// answers.
 async fn scrape(ports: NodePorts, began: Instant) -> Result<TimedScrape, String> {
-    let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, ports.metrics));
+    let addr = SocketAddr::from((
+        Ipv4Addr::LOCALHOST,
+        ports.metrics.ok_or("it has no metrics port")?,
+    ));
     let answer = http::get(addr, "/metrics", ANSWER_WITHIN).await;
     let at = began.elapsed();
     let (code, body) = answer.map_err(|error| error.to_string())?;
@@ -87,8 +90,9 @@ mod tests {
         NodePorts {
             kafka: 1,
             raft: 1,
-            metrics,
+            metrics: Some(metrics),
             search: None,
+            ..NodePorts::default()
         }
     }
 

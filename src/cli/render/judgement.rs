@@ -37,6 +37,7 @@ fn headline(header: &Header, judgement: &CheckReport, style: Style) -> String {
     let word = match judgement.verdict {
         Verdict::Passed => style.green("✓ pass"),
         Verdict::Failed => style.red("✗ fail"),
+        Verdict::ExpectedLoss => style.yellow("! expected loss"),
         Verdict::Unknown => style.yellow("? unknown"),
     };
     let (scenario, target) = (escape(&header.scenario), escape(&header.target));
@@ -62,6 +63,7 @@ fn paint(result: InvariantResult, style: Style) -> String {
     match result {
         InvariantResult::Passed => style.green("✓ passed"),
         InvariantResult::Failed => style.red("✗ failed"),
+        InvariantResult::ExpectedLoss => style.yellow("! expected loss"),
         InvariantResult::Unknown => style.yellow("? unknown"),
         InvariantResult::NotApplicable => style.dim("- not applicable"),
     }

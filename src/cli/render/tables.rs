@@ -12,8 +12,12 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
     let leader = leader(status);
     let links = if status.direct { ", links direct" } else { "" };
     let kind = if status.ephemeral { ", ephemeral" } else { "" };
+    let engine = status
+        .engine
+        .as_ref()
+        .map_or_else(String::new, |name| format!(", engine {name}"));
     let mut parts = vec![format!(
-        "{} cluster {}, {leader}, {}/{} nodes ready{links}{kind}\nbootstrap {}",
+        "{} cluster {}, {leader}, {}/{} nodes ready{engine}{links}{kind}\nbootstrap {}",
         style.tone(cluster_state(status.state)),
         status.cluster,
         status.ready_nodes(),
@@ -93,7 +97,7 @@ fn nodes(status: &ClusterStatus, style: Style) -> String {
             or_dash(load.and_then(|load| load.lag)),
             or_dash(load.map(|load| format!("{}/{}", load.led, load.partitions))),
             node.ports.kafka.to_string(),
-            node.ports.metrics.to_string(),
+            or_dash(node.ports.metrics),
             or_dash(node.ports.search),
             or_dash(node.pid),
             node.ports.raft.to_string(),
@@ -147,7 +151,7 @@ pub fn plan(plan: &PortPlan) -> String {
             NodeId(position as u64 + 1).to_string(),
             ports.kafka.to_string(),
             ports.raft.to_string(),
-            ports.metrics.to_string(),
+            or_dash(ports.metrics),
             or_dash(ports.search),
         ]);
     }

@@ -5,17 +5,18 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::cli::bench::acks_words;
 use crate::cli::duration::lasting;
+use crate::cli::engine::EngineArgs;
 use crate::cli::outcome::Failure;
 use crate::cli::render::similar;
-use crate::model::{Settings, defaults, show_duration};
+use crate::client::producer::Acks;
+use crate::model::{Engine, Settings, defaults, show_duration};
 use crate::scenarios::catalogue::Scenario;
 use crate::scenarios::report::SkippedScenario;
 use crate::scenarios::runner::RunPlan;
 use crate::supervisor::ClusterName;
 
-/// Default value size in bytes.
-const SIZE: u32 = 512;
 /// Value size in bytes for runs with small segments.
 const SMALL_SIZE: u32 = 16_384;
 const SEGMENTS: &str = "log.segment.bytes";
@@ -49,11 +50,12 @@ impl SizeChoice {
 By default, each scenario starts a new cluster on free ports and removes it at the end. With
 --cluster, it uses a running cluster and heals it at the end. With --bootstrap, scenarios that
 inject no faults run against any Kafka-compatible cluster.
+With --fault-commands the others do, too, with the limits of --engine (default: kafka).
 
 Exit codes (the first that applies):
   130  interrupted
   70   bug in chronik-dev
-  1    a scenario failed or an invariant was violated
+  1    a scenario failed, an invariant was violated, or records were lost as the settings allow
   7    inconclusive: too little data to decide
   0    all passed
 Before the first scenario:
@@ -92,11 +94,11 @@ pub struct Args {
     #[arg(long = "for", value_name = "DURATION", value_parser = lasting)]
     lasting: Option<Duration>,
     /// Records per phase; for topic-replication, records to send
-    #[arg(long, default_value_t = 1_000, value_name = "N",
+    #[arg(long, default_value_t = defaults::SCENARIO_MESSAGES, value_name = "N",
           value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub messages: u64,
     /// Value size of each record in bytes
-    #[arg(long, default_value_t = SIZE, value_name = "BYTES",
+    #[arg(long, default_value_t = defaults::SCENARIO_SIZE, value_name = "BYTES",
           value_parser = clap::value_parser!(u32).range(40..=100_000))]
     pub size: u32,
     /// Use this running chronik-dev cluster
@@ -105,6 +107,14 @@ pub struct Args {
     /// Brokers of any Kafka-compatible cluster
     #[arg(long, value_name = "HOST:PORT,...")]
     pub bootstrap: Option<String>,
+    /// TOML file with the shell commands that kill, stop, start, pause and resume those brokers
+    #[arg(long, value_name = "FILE", requires = "bootstrap")]
+    pub fault_commands: Option<PathBuf>,
+    /// Required acknowledgements; with 1, other engines may lose records
+    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_words())]
+    pub acks: Acks,
+    #[command(flatten)]
+    pub engine: EngineArgs,
     /// Set a broker default of a new cluster by its Kafka name; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',',
           conflicts_with_all = ["cluster", "bootstrap"])]
@@ -137,11 +147,11 @@ fn check_file(file: &Path) -> std::io::Result<()> {
 
 impl Args {
     /// The selected scenarios, each once. `all` adds them in the order of [`Scenario::ALL`].
-    pub fn chosen(&self) -> Result<Vec<Scenario>, Failure> {
+    pub fn chosen(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
         let mut chosen = Vec::new();
         for name in &self.names {
             match name.as_str() {
-                "all" => chosen.extend(self.all().filter(|one| self.obstacle(*one).is_none())),
+                "all" => chosen.extend(self.all().filter(|one| one.obstacle(plan).is_none())),
                 name => {
                     let found = name.parse::<Scenario>();
                     chosen.push(found.map_err(|error| unknown(name, &error))?);
@@ -154,25 +164,17 @@ impl Args {
     }
 
     /// The scenarios that the argument `all` stands for, but that cannot run on this cluster.
-    pub fn skipped(&self) -> Vec<SkippedScenario> {
+    pub fn skipped(&self, plan: &RunPlan) -> Vec<SkippedScenario> {
         if !self.names.iter().any(|name| name == "all") {
             return Vec::new();
         }
         let skipped = self.all().filter_map(|scenario| {
             let name = scenario.name();
-            self.obstacle(scenario)
+            scenario
+                .obstacle(plan)
                 .map(|why| SkippedScenario { name, why })
         });
         skipped.collect()
-    }
-
-    /// Why a scenario cannot run on this cluster.
-    fn obstacle(&self, scenario: Scenario) -> Option<&'static str> {
-        if self.bootstrap.is_some() && scenario.injects_faults() {
-            return Some("it stops and starts nodes, so it needs a cluster of chronik-dev");
-        }
-        let is_new = self.cluster.is_none() && self.bootstrap.is_none();
-        (!is_new && scenario.needs_own_cluster()).then_some("it needs a new cluster")
     }
 
     fn all(&self) -> impl Iterator<Item = Scenario> {
@@ -203,8 +205,14 @@ impl Args {
     /// with the default sizes. Without `all --extended`, with a size in the arguments, or on a
     /// cluster that is not new, every scenario runs only with the sizes from the command line.
     pub fn sizes(&self, scenario: Scenario) -> Vec<SizeChoice> {
-        let chosen = self.size != SIZE || self.set.iter().any(|set| set.starts_with(SEGMENTS));
-        let own = self.cluster.is_none() && self.bootstrap.is_none();
+        let chosen = self.size != defaults::SCENARIO_SIZE
+            || self.set.iter().any(|set| set.starts_with(SEGMENTS));
+        let is_external = self
+            .engine
+            .engine
+            .as_ref()
+            .is_some_and(|name| name != Engine::OWN_NAME);
+        let own = self.cluster.is_none() && self.bootstrap.is_none() && !is_external;
         let all = self.extended && self.names.iter().any(|name| name == "all");
         let sizes: &[SizeChoice] = match scenario as usize {
             _ if chosen || !own || !all || scenario == Scenario::CleanStartup => {
@@ -216,9 +224,9 @@ impl Args {
         sizes.repeat(self.runs as usize)
     }
 
-    pub fn settings(&self) -> Result<Settings, Failure> {
+    pub fn settings(&self, engine: &Engine) -> Result<Settings, Failure> {
         let words = self.set.iter().map(String::as_str);
-        Settings::parse(words).map_err(|error| Failure::usage(format!("--set {error}")))
+        Settings::parse_for(engine, words).map_err(|error| Failure::usage(format!("--set {error}")))
     }
 
     /// Fails before the first run if the report or the JUnit file cannot be written.
@@ -252,13 +260,13 @@ impl Args {
             (None, None) if self.nodes != defaults::NODES => add("--nodes", &self.nodes),
             (None, None) => {}
         }
-        if self.messages != 1_000 {
+        if self.messages != defaults::SCENARIO_MESSAGES {
             add("--messages", &self.messages);
         }
         if sizes == SizeChoice::Small {
             add("--size", &SMALL_SIZE);
             add("--set", &format!("{SEGMENTS}={SMALL_SEGMENTS}"));
-        } else if self.size != SIZE {
+        } else if self.size != defaults::SCENARIO_SIZE {
             add("--size", &self.size);
         }
         if let Some(lasting) = self.lasting {
@@ -267,7 +275,13 @@ impl Args {
         for set in &self.set {
             add("--set", set);
         }
-        words
+        if self.acks == Acks::One {
+            add("--acks", &1);
+        }
+        if let Some(file) = &self.fault_commands {
+            add("--fault-commands", &file.display());
+        }
+        words + &self.engine.words()
     }
 }
 
@@ -285,6 +299,16 @@ mod tests {
 
     fn args(words: &str) -> Args {
         Line::parse_from(format!("scenario {words}").split(' ')).args
+    }
+
+    fn plan(args: &Args) -> RunPlan {
+        use crate::scenarios::runner::Target;
+        let target = match (&args.cluster, &args.bootstrap) {
+            (Some(name), _) => Target::Named(name.clone()),
+            (None, Some(_)) => Target::Foreign(Vec::new(), None),
+            (None, None) => Target::Fresh(args.nodes),
+        };
+        RunPlan::new(target, Engine::Own, crate::cli::cluster::user_dirs())
     }
 
     #[test]
@@ -308,7 +332,10 @@ mod tests {
     fn all_names_the_scenarios_that_do_not_fit_the_cluster() {
         let count = |words: &str| {
             let args = args(words);
-            (args.chosen().unwrap().len(), args.skipped().len())
+            (
+                args.chosen(&plan(&args)).unwrap().len(),
+                args.skipped(&plan(&args)).len(),
+            )
         };
         assert_eq!(count("all"), (7, 0));
         assert_eq!(count("all --cluster dev"), (7, 0));
@@ -319,7 +346,7 @@ mod tests {
 
     #[test]
     fn a_mistyped_name_gets_a_suggestion() {
-        let hints = |name: &str| args(name).chosen().unwrap_err().hints;
+        let hints = |name: &str| args(name).chosen(&plan(&args(name))).unwrap_err().hints;
         assert_eq!(hints("leader-failure"), ["did you mean leader-failover?"]);
         assert!(hints("xyz").is_empty());
     }
@@ -328,7 +355,7 @@ mod tests {
     fn only_chaos_takes_a_length() {
         let lasting = |words: &str| {
             let args = args(words);
-            args.lasting(&args.chosen().unwrap())
+            args.lasting(&args.chosen(&plan(&args)).unwrap())
         };
         assert_eq!(lasting("chaos --for 5s").unwrap(), Duration::from_secs(5));
         assert_eq!(lasting("chaos").unwrap(), defaults::CHAOS_LASTS);

@@ -16,7 +16,8 @@ use crate::cli::render::summary::header;
 use crate::scenarios::ScenarioError;
 use crate::scenarios::catalogue::Scenario;
 use crate::scenarios::history::RecordingError;
-use crate::scenarios::runner::{ArtifactTarget, CurrentRecorder, RunPlan, RunResult, run};
+use crate::scenarios::runner::{ArtifactTarget, CurrentRecorder, RunPlan, RunResult, Target, run};
+use crate::supervisor::TerminationSignals;
 
 pub async fn drive(
     printer: &Printer,
@@ -25,8 +26,8 @@ pub async fn drive(
     chosen: Vec<Scenario>,
 ) -> CommandResult {
     let mut signals = termination_signals()?;
-    let (stop, stopped) = watch::channel(false);
-    let mut results = ResultCollector::new(plan.seed, args.skipped());
+
+    let mut results = ResultCollector::new(plan.seed, args.skipped(&plan));
     let mut bar = ProgressLine::new(printer);
     'all: for scenario in chosen {
         let all_sizes = args.sizes(scenario);
@@ -37,25 +38,13 @@ pub async fn drive(
             if number == 0 {
                 bar.line(&header(scenario.name(), printer.stderr));
             }
-            bar.title(title.clone());
-            let current_recorder = CurrentRecorder::new(None);
-            let mut running = pin!(run(&plan, scenario, stopped.clone(), &current_recorder));
-            let ran: RunResult = loop {
-                tokio::select! {
-                    ran = &mut running => break ran.map_err(|error| failure(args, error))?,
-                    () = signals.next() => drop(stop.send_replace(true)),
-                    () = ProgressLine::tick() => {}
-                }
-                if let Some(recorder) = &*current_recorder.borrow() {
-                    bar.show(&recorder.glance());
-                }
-            };
-            bar.line(&line(&title, &ran.report));
+            let (ran, interrupted) =
+                run_shown((&plan, scenario), &title, &mut bar, &mut signals).await?;
             if scenario == Scenario::Chaos {
                 bar.line(&timeline(&ran.report));
             }
             results.add(args, scenario, ran)?;
-            if *stop.borrow() {
+            if interrupted {
                 results.interrupted();
                 break 'all;
             }
@@ -63,6 +52,31 @@ pub async fn drive(
     }
     drop(bar);
     Ok(results.conclude(printer))
+}
+
+/// Runs one scenario with a progress line. Also returns whether a signal arrived meanwhile.
+pub async fn run_shown(
+    (plan, scenario): (&RunPlan, Scenario),
+    title: &str,
+    bar: &mut ProgressLine,
+    signals: &mut TerminationSignals,
+) -> Result<(RunResult, bool), Failure> {
+    bar.title(title.to_owned());
+    let (stop, stopped) = watch::channel(false);
+    let current_recorder = CurrentRecorder::new(None);
+    let mut running = pin!(run(plan, scenario, stopped, &current_recorder));
+    let ran: RunResult = loop {
+        tokio::select! {
+            ran = &mut running => break ran.map_err(|error| failure(&plan.target, error))?,
+            () = signals.next() => drop(stop.send_replace(true)),
+            () = ProgressLine::tick() => {}
+        }
+        if let Some(recorder) = &*current_recorder.borrow() {
+            bar.show(&recorder.glance());
+        }
+    };
+    bar.line(&line(title, &ran.report));
+    Ok((ran, *stop.borrow()))
 }
 
 fn title(scenario: Scenario, number: usize, runs: usize) -> String {
@@ -91,21 +105,25 @@ fn of_run(
     }
 }
 
-fn no_broker_hint(args: &Args) -> String {
-    match &args.cluster {
-        Some(cluster) => {
+fn no_broker_hint(target: &Target) -> String {
+    match target {
+        Target::Named(cluster) => {
             let status = command(cluster.as_str(), "status");
             format!("{status} shows whether a majority of the nodes runs")
         }
-        None => String::from("check the addresses in --bootstrap, and that the brokers run"),
+        _ => String::from("check the addresses in --bootstrap, and that the brokers run"),
     }
 }
 
 /// Converts the error of a run that could not be completed.
-fn failure(args: &Args, error: ScenarioError) -> Failure {
+fn failure(target: &Target, error: ScenarioError) -> Failure {
     match error {
         ScenarioError::Control(error) => error.into(),
         ScenarioError::Unsupported(why) => Failure::usage(why),
+        ScenarioError::Command { .. } => {
+            Failure::new(Exit::Precondition, "FAULT_COMMAND", error.to_string())
+                .hint("check that all brokers run, then try the command by hand")
+        }
         ScenarioError::SearchOff => {
             Failure::new(Exit::Precondition, "SEARCH_OFF", error.to_string())
                 .hint("chronik-dev scenario search-after-failover starts a cluster with search")
@@ -113,7 +131,7 @@ fn failure(args: &Args, error: ScenarioError) -> Failure {
         ScenarioError::Bootstrap(error) => {
             Failure::new(Exit::NoCluster, "NOT_RUNNING", "no broker answers")
                 .fact(error.to_string())
-                .hint(no_broker_hint(args))
+                .hint(no_broker_hint(target))
         }
         ScenarioError::Recording(RecordingError::Write(error)) => {
             Failure::system("cannot write the history", &error)

@@ -2,21 +2,27 @@
 
 mod arguments;
 mod bar;
+pub mod compare;
 mod drive;
 mod result_collector;
+
+use std::path::Path;
+use std::sync::Arc;
 
 use serde_json::json;
 
 use super::cluster::user_dirs;
+use super::engine;
 use super::outcome::{CommandResult, Failure, Outcome};
 use super::printer::Printer;
 use super::render::Style;
 use super::runtime::block_on;
 use crate::client::bootstrap;
+use crate::model::Engine;
 use crate::scenarios::catalogue::Scenario;
-use crate::scenarios::machine;
 use crate::scenarios::runner::{RunPlan, Target};
-use crate::supervisor::sweep;
+use crate::scenarios::{FaultCommands, machine};
+use crate::supervisor::{locate, sweep};
 
 pub use arguments::Args;
 
@@ -24,37 +30,52 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.list {
         return Ok(list(printer.stdout));
     }
-    let chosen = args.chosen()?;
-    let lasting = args.lasting(&chosen)?;
-    let settings = args.settings()?;
+    let target = block_on(target(printer, args))?;
+    let mut plan = RunPlan::new(target, engine(args)?, user_dirs());
+    plan.acks = args.acks;
+    plan.settings = args.settings(&plan.engine)?;
+    plan.messages = args.messages;
+    plan.size = args.size as usize;
+    plan.seed = args.seed.unwrap_or(plan.seed);
+    let chosen = args.chosen(&plan)?;
+    plan.lasting = args.lasting(&chosen)?;
     args.check_outputs()?;
     // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
     drop(sweep(&user_dirs()));
     // With `--bootstrap`, the disks of the brokers cannot be measured.
-    let sync_p50 = match args.bootstrap {
-        None => machine::sync_p50(&user_dirs().temp).ok(),
-        Some(_) => None,
-    };
-    block_on(async {
-        let plan = RunPlan {
-            target: target(args).await?,
-            sync_p50,
-            user_dirs: user_dirs(),
-            settings,
-            messages: args.messages,
-            size: args.size as usize,
-            lasting,
-            seed: args
-                .seed
-                .unwrap_or_else(|| u64::from(rand::random::<u32>())),
-            repeat: String::new(),
-            keep: None,
-        };
-        drive::drive(printer, args, plan, chosen).await
-    })
+    if plan.target.is_supervised() {
+        plan.sync_p50 = machine::sync_p50(&user_dirs().temp).ok();
+    }
+    block_on(drive::drive(printer, args, plan, chosen))
 }
 
-async fn target(args: &Args) -> Result<Target, Failure> {
+fn engine(args: &Args) -> Result<Engine, Failure> {
+    let name = args.engine.engine.as_deref();
+    if let Some(cluster) = &args.cluster {
+        let engine = locate(&user_dirs(), cluster)?.engine;
+        if let Some(name) = name
+            && engine::remote(name)?.name() != engine.name()
+        {
+            let message = format!(
+                "cluster {cluster} runs engine {}, not {name}",
+                engine.name()
+            );
+            return Err(Failure::usage(message).hint("leave out --engine"));
+        }
+        return Ok(engine);
+    }
+    if args.bootstrap.is_none() {
+        return Ok(args.engine.installed()?.unwrap_or_default());
+    }
+    let default = if args.fault_commands.is_some() {
+        "kafka"
+    } else {
+        Engine::OWN_NAME
+    };
+    engine::remote(name.unwrap_or(default))
+}
+
+async fn target(printer: &Printer, args: &Args) -> Result<Target, Failure> {
     if let Some(name) = &args.cluster {
         return Ok(Target::Named(name.clone()));
     }
@@ -63,7 +84,29 @@ async fn target(args: &Args) -> Result<Target, Failure> {
     };
     let addrs = bootstrap::parse(list).await;
     let addrs = addrs.map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;
-    Ok(Target::Foreign(addrs))
+    let commands = args
+        .fault_commands
+        .as_deref()
+        .map(|file| fault_commands(printer.clone(), file));
+    Ok(Target::Foreign(addrs, commands.transpose()?.map(Arc::new)))
+}
+
+fn fault_commands(printer: Printer, file: &Path) -> Result<FaultCommands, Failure> {
+    let name = file.display();
+    let text = std::fs::read_to_string(file)
+        .map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
+    // Erases the progress line, which is drawn again below the command.
+    let erase = if printer.draws_progress() {
+        "\r\u{1b}[2K"
+    } else {
+        ""
+    };
+    let show =
+        move |command: &str| printer.warn(printer.event_line(&format!("{erase}$ {command}")));
+    FaultCommands::parse(&text, user_dirs().temp, show).map_err(|error| {
+        Failure::usage(format!("{name}, {error}"))
+            .hint(r#"a line looks like this: kill = "docker kill kafka-{id}""#)
+    })
 }
 
 fn list(style: Style) -> Outcome {

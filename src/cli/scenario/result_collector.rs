@@ -78,7 +78,7 @@ impl ResultCollector {
 }
 
 /// The error, unless all scenarios passed.
-fn error(report: &Report) -> Option<Failure> {
+pub fn error(report: &Report) -> Option<Failure> {
     let conclusion = report.conclusion();
     // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A
     // bug (70) has already ended the command with a [`Failure`].
@@ -86,6 +86,7 @@ fn error(report: &Report) -> Option<Failure> {
         Conclusion::Pass => return None,
         Conclusion::Interrupted => (Exit::Interrupted, "INTERRUPTED"),
         Conclusion::Fail => (Exit::Failed, "SCENARIO_FAILED"),
+        Conclusion::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
         Conclusion::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
     };
     let reported = report.scenarios.iter();

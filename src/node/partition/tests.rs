@@ -52,8 +52,9 @@ fn spec(directory: &Path) -> NodeSpec {
         ports: NodePorts {
             kafka: 0,
             raft: 0,
-            metrics: 0,
+            metrics: Some(0),
             search: None,
+            ..NodePorts::default()
         },
         peers: Vec::new(),
         data_dir: directory.to_owned(),

@@ -101,7 +101,7 @@ async fn break_disk(
 ) -> Result<(), ScenarioError> {
     let nemesis = run.nemesis()?;
     let kill = nemesis.kill(&[node]).await?;
-    let dir = nemesis.handle().dir().node_data(node);
+    let dir = nemesis.handle()?.dir().node_data(node);
     let whole = has_all_classes(&dir).unwrap_or(false);
     let (fault, what) = match act {
         DiskFault::Damage(class, seed) if whole => {

@@ -10,7 +10,7 @@ use super::PARTITIONS;
 use crate::client::admin::{Admin, ConfigEntry};
 use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::Phase;
-use crate::scenarios::runner::{PROGRESS_WITHIN, ScenarioRun};
+use crate::scenarios::runner::ScenarioRun;
 use crate::scenarios::workload::{LoadProfile, LoadTopic, committed_offsets};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -95,7 +95,7 @@ async fn compare(
 async fn remember(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, ScenarioError> {
     until(
         "the cluster returns its topics, configs and offsets",
-        PROGRESS_WITHIN,
+        run.limit(),
         async || ask(run, orders).await,
     )
     .await

@@ -25,11 +25,12 @@ mod transactions;
 use std::str::FromStr;
 
 use super::error::ScenarioError;
-use super::history::{InapplicableInvariant, LEAST_ACKS, MinimumEvidence};
-use super::invariant::Invariant;
+use super::history::{FaultKind, InapplicableInvariant, LEAST_ACKS, MinimumEvidence};
 use super::nemesis::FileClass;
 use super::runner::{RunPlan, ScenarioRun, Target};
 use super::workload::{LoadProfile, LoadTopic};
+use crate::client::producer::Acks;
+use crate::scenarios::Invariant;
 
 /// Partitions of a topic that gets load.
 const PARTITIONS: u32 = 3;
@@ -178,16 +179,61 @@ impl Scenario {
         }
     }
 
-    /// Checks that the scenario can run on this target with this number of nodes.
-    pub fn check(self, target: &Target, nodes: usize) -> Result<(), ScenarioError> {
-        let name = self.name();
-        if self.injects_faults() && !target.can_be_broken() {
-            let why = format!("{name} injects faults, and {target} was not started by chronik-dev");
-            return Err(ScenarioError::Unsupported(why));
+    /// Why the scenario cannot run with this plan.
+    pub fn obstacle(self, plan: &RunPlan) -> Option<&'static str> {
+        if self.injects_faults()
+            && let Target::Foreign(_, commands) = &plan.target
+        {
+            let Some(commands) = commands else {
+                return Some(
+                    "it injects faults, so it needs a cluster of chronik-dev or --fault-commands",
+                );
+            };
+            if let Some(why) = self.faults().iter().find_map(|kind| commands.lacks(*kind)) {
+                return Some(why);
+            }
         }
-        if self.needs_own_cluster() && !matches!(target, Target::Fresh(_)) {
-            let why = format!("{name} only runs on a new cluster");
-            return Err(ScenarioError::Unsupported(why));
+        if self.needs_own_cluster() && !matches!(plan.target, Target::Fresh(_)) {
+            return Some("it needs a new cluster");
+        }
+        match self {
+            Self::QuorumLoss | Self::Transactions if plan.acks == Acks::One => {
+                Some("it needs acks=all")
+            }
+            _ if plan.engine.is_own() => None,
+            Self::NetworkPartition => plan.engine.why_no_relays(),
+            Self::SearchAfterFailover => Some("it needs the search of engine chronik"),
+            Self::DiskLoss
+            | Self::DiskDamage
+            | Self::PowerLoss
+            | Self::DiskFull
+            | Self::Retention
+            | Self::Chaos => Some("it depends on the storage of engine chronik"),
+            _ => None,
+        }
+    }
+
+    /// The faults of a scenario that can run on an existing cluster.
+    fn faults(self) -> &'static [FaultKind] {
+        match self {
+            Self::NodeFailureRecovery | Self::LeaderFailover | Self::QuorumLoss => {
+                &[FaultKind::Kill]
+            }
+            Self::GracefulShutdown | Self::RollingRestart => &[FaultKind::Stop],
+            Self::MetadataPersistence => &[FaultKind::Stop, FaultKind::Kill],
+            Self::PauseLeader => &[FaultKind::Pause],
+            Self::NetworkPartition | Self::SearchAfterFailover => &[FaultKind::Cut],
+            _ => &[],
+        }
+    }
+
+    /// Checks that the scenario can run with this plan and this number of nodes.
+    pub fn check(self, plan: &RunPlan, nodes: usize) -> Result<(), ScenarioError> {
+        let name = self.name();
+        if let Some(why) = self.obstacle(plan) {
+            return Err(ScenarioError::Unsupported(format!(
+                "{name} cannot run: {why}"
+            )));
         }
         if self.injects_faults() && nodes < 3 {
             let why = format!("{name} needs at least three nodes to keep a majority without one");
@@ -252,7 +298,7 @@ impl Scenario {
             ];
             without.extend(invariants.map(|invariant| skipped(invariant, why)));
         }
-        if !target.can_be_broken() {
+        if !target.is_supervised() {
             without.push(skipped(
                 Invariant::NoNodeDies,
                 "the processes of these nodes cannot be observed",
@@ -312,11 +358,17 @@ mod tests {
 
     #[test]
     fn nothing_of_a_foreign_cluster_is_broken() {
-        let foreign = Target::Foreign(Vec::new());
+        let dirs = crate::supervisor::UserDirs {
+            data_home: "/".into(),
+            runtime: None,
+            temp: "/".into(),
+        };
+        let plan = |target| RunPlan::new(target, crate::model::Engine::Own, dirs.clone());
+        let foreign = plan(Target::Foreign(Vec::new(), None));
         for scenario in Scenario::ALL {
             let fits = scenario.check(&foreign, 3).is_ok();
             assert_eq!(fits, !scenario.injects_faults(), "{scenario:?}");
-            let small = scenario.check(&Target::Fresh(1), 1).is_ok();
+            let small = scenario.check(&plan(Target::Fresh(1)), 1).is_ok();
             assert_eq!(small, !scenario.injects_faults(), "{scenario:?}");
         }
     }

@@ -7,7 +7,7 @@ use crate::client::ErrorCode;
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until_now};
 use crate::scenarios::history::{History, Micros, Phase, ProduceOutcome, TopicPartition};
-use crate::scenarios::runner::{IN_FLIGHT, PROGRESS_WITHIN, ScenarioRun};
+use crate::scenarios::runner::{IN_FLIGHT, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
 /// Number of rejected writes that the scenario waits for, as evidence.
@@ -32,25 +32,21 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let kill = run.nemesis()?.kill(&majority).await?;
     let killed_at = run.now();
     run.step("writing without a quorum");
-    until_now(
-        "writes without a quorum are rejected",
-        PROGRESS_WITHIN,
-        || {
-            let recorder = &run.context.recorder;
-            let refused = recorder.with_history(|history| refusals(history, &survivors, killed_at));
-            let answered = orders.all().map(|partition| {
-                recorder.with_history(|history| answers(history, partition, &survivors, killed_at))
-            });
-            let answered = answered.min().unwrap_or(0);
-            if refused >= REFUSALS && answered >= ANSWERS {
-                return Ok(());
-            }
-            Err(format!(
-                "{refused} of {REFUSALS} writes were rejected; the slowest partition returned \
+    until_now("writes without a quorum are rejected", run.limit(), || {
+        let recorder = &run.context.recorder;
+        let refused = recorder.with_history(|history| refusals(history, &survivors, killed_at));
+        let answered = orders.all().map(|partition| {
+            recorder.with_history(|history| answers(history, partition, &survivors, killed_at))
+        });
+        let answered = answered.min().unwrap_or(0);
+        if refused >= REFUSALS && answered >= ANSWERS {
+            return Ok(());
+        }
+        Err(format!(
+            "{refused} of {REFUSALS} writes were rejected; the slowest partition returned \
                  {answered} of {ANSWERS} responses"
-            ))
-        },
-    )
+        ))
+    })
     .await?;
     run.expect_no_acks("no write is acked without a quorum", killed_at);
 

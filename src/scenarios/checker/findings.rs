@@ -20,6 +20,9 @@ pub enum Verdict {
     /// There is no violation, but too little evidence for "passed".
     #[serde(rename = "unknown")]
     Unknown,
+    /// Faults lost acked records, as the engine's settings allow. Everything else held.
+    #[serde(rename = "expected-loss")]
+    ExpectedLoss,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
@@ -30,6 +33,8 @@ pub enum InvariantResult {
     Failed,
     /// There is no violation, but too little evidence for "passed".
     Unknown,
+    /// Faults lost acked records, as the engine's settings allow.
+    ExpectedLoss,
     /// The invariant does not apply to this scenario or cluster.
     NotApplicable,
 }
@@ -41,6 +46,7 @@ impl InvariantResult {
             Self::Passed => "passed",
             Self::Failed => "failed",
             Self::Unknown => "unknown",
+            Self::ExpectedLoss => "expected loss",
             Self::NotApplicable => "not applicable",
         }
     }

@@ -11,6 +11,7 @@
 //! history has the scenario's minimum evidence. A single violation makes it "failed". Everything
 //! else is "unknown".
 
+mod expected_loss;
 mod facts;
 mod findings;
 mod invariants;
@@ -30,6 +31,12 @@ pub use findings::{
 
 /// Checks a history against all invariants.
 pub fn check_history(history: &History) -> CheckReport {
+    let strict = check_strictly(history);
+    expected_loss::check(history, strict.counts).unwrap_or(strict)
+}
+
+/// Checks a history in which every ack is a promise.
+fn check_strictly(history: &History) -> CheckReport {
     let facts = HistoryIndex::new(history);
     let invariants = Invariant::ALL.map(|invariant| check(invariant, &facts));
     let mut reasons = reasons(&invariants, InvariantResult::Failed);
@@ -48,12 +55,24 @@ pub fn check_history(history: &History) -> CheckReport {
     }
 }
 
-/// Checks one invariant. A violation counts even if the invariant does not apply to this history.
+/// Checks one invariant. A violation counts even if the invariant does not apply to this history,
+/// unless the engine does not promise it.
 fn check(invariant: Invariant, facts: &HistoryIndex<'_>) -> InvariantReport {
     let mut findings = ViolationLog::new(invariant, facts);
-    invariants::check(invariant, facts, &mut findings);
+    let mut excepted = facts
+        .history
+        .header
+        .engine
+        .iter()
+        .flat_map(|engine| &engine.excepted);
+    let excepted = excepted
+        .find(|it| it.invariant == invariant)
+        .map(|it| it.why.clone());
+    if excepted.is_none() {
+        invariants::check(invariant, facts, &mut findings);
+    }
     let report = findings.conclude();
-    match not_applicable(invariant, facts.history) {
+    match excepted.or_else(|| not_applicable(invariant, facts.history)) {
         Some(why) if report.result != InvariantResult::Failed => InvariantReport {
             result: InvariantResult::NotApplicable,
             remarks: vec![why],

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::NodeId;
-use crate::scenarios::invariant::Invariant;
+use crate::scenarios::Invariant;
 
 pub const VERSION: u32 = 1;
 /// A phase of a scenario needs at least this many acked records to count as tested.
@@ -31,6 +31,9 @@ pub struct Header {
     /// Checks that do not apply to this scenario or cluster.
     #[serde(default, rename = "without")]
     pub skipped: Vec<InapplicableInvariant>,
+    /// `None` for our own node, which promises every invariant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine: Option<EnginePromises>,
     /// The evidence needed for the verdict "passed".
     #[serde(rename = "claims")]
     pub minimum: MinimumEvidence,
@@ -42,6 +45,15 @@ pub struct InapplicableInvariant {
     pub invariant: Invariant,
     /// Why the invariant does not apply, for example "this scenario has no consumer group".
     pub why: String,
+}
+
+/// Where another engine promises less than our own node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnginePromises {
+    /// Violations of these invariants do not count.
+    pub excepted: Vec<InapplicableInvariant>,
+    /// Why a fault may lose acked records with the settings of this run.
+    pub allowed_loss: Option<String>,
 }
 
 /// The minimum evidence of a scenario. With less evidence the verdict cannot be "passed".

@@ -35,7 +35,9 @@ pub use event::{
 };
 pub use fault::{Fault, FaultBegan, FaultEnded, FaultId, FaultKind, FaultProven};
 pub use file::{HistoryError, Recording, RecordingError, read_history};
-pub use header::{Header, InapplicableInvariant, LEAST_ACKS, MinimumEvidence, VERSION};
+pub use header::{
+    EnginePromises, Header, InapplicableInvariant, LEAST_ACKS, MinimumEvidence, VERSION,
+};
 pub use requests::{
     AssignmentId, BatchIdentity, Commit, CommitOutcome, CommittedOffset, LeaderEpochStart,
     ProduceAttempt, ProduceOutcome, Read, ReadAnswer, Records, ReplicaRead, SearchRead,

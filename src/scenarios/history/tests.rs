@@ -10,6 +10,7 @@ const PLACE: TopicPartition = TopicPartition(0, 0);
 
 fn header() -> Header {
     Header {
+        engine: None,
         version: VERSION,
         scenario: String::from("leader-failover"),
         seed: 7,

@@ -21,6 +21,7 @@ impl TestHistory {
     fn new() -> Self {
         let nodes: Vec<NodeId> = (1..=3).map(NodeId).collect();
         let header = Header {
+            engine: None,
             version: VERSION,
             scenario: String::from("test"),
             seed: 1,

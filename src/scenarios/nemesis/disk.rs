@@ -11,6 +11,7 @@ use rand::{Rng, SeedableRng};
 use super::{Nemesis, ScenarioError};
 use crate::model::NodeId;
 use crate::scenarios::history::{FaultBegan, FaultId, FaultKind};
+use crate::supervisor::ClusterHandle;
 
 /// Number of bytes that are zeroed in a damaged file: a page of the file system.
 const PAGE: u64 = 4096;
@@ -112,7 +113,9 @@ impl Nemesis {
     /// Proves a power cut: a node removes the file [`POWER_CUT`] after it has dropped unsynced
     /// data.
     pub fn prove_cut(&self, began: &FaultBegan) {
-        let dir = self.handle.dir();
+        let Ok(dir) = self.handle().map(ClusterHandle::dir) else {
+            return;
+        };
         let is_pending = |node: &NodeId| dir.node_data(*node).join(POWER_CUT).exists();
         if !began.nodes.iter().any(is_pending) {
             let proof = String::from("every node has applied the cut to its files");
@@ -130,7 +133,7 @@ impl Nemesis {
     /// Removes the limits of data directories.
     pub fn remove_quotas(&self, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         nodes.iter().try_for_each(|node| {
-            let quota = self.handle.dir().node_data(*node).join(QUOTA);
+            let quota = self.handle()?.dir().node_data(*node).join(QUOTA);
             fs::remove_file(quota).map_err(|error| refused(*node, &error))
         })
     }
@@ -138,7 +141,7 @@ impl Nemesis {
     /// Writes a file in a node's data directory atomically, because a running node may read it at
     /// any time.
     fn write(&self, node: NodeId, name: &str, text: &str) -> Result<(), ScenarioError> {
-        let path = self.handle.dir().node_data(node).join(name);
+        let path = self.handle()?.dir().node_data(node).join(name);
         let new = path.with_extension("new");
         let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
         written.map_err(|error| refused(node, &error))
@@ -151,7 +154,7 @@ impl Nemesis {
         change: impl FnOnce(&Path) -> io::Result<String> + Send + 'static,
     ) -> Result<FaultId, ScenarioError> {
         let fault = self.begin(kind, &[node]);
-        let dir = self.handle.dir().node_data(node);
+        let dir = self.handle()?.dir().node_data(node);
         let changed = tokio::task::spawn_blocking(move || change(&dir)).await;
         let proof = changed.unwrap_or_else(|panic| Err(io::Error::other(panic)));
         self.proven(fault, proof.map_err(|error| refused(node, &error))?);

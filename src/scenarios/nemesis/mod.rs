@@ -5,6 +5,7 @@
 //! injected through the supervisor, which owns the processes and the links. Proofs come from the
 //! operating system and from probes.
 
+mod commands;
 mod disk;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use crate::supervisor::{
     ClusterHandle, ClusterStatus, Fault, NodeAction, NodeState, NodeView, Selector,
 };
 
+pub use commands::{FaultCommands, RemoteNodes};
 pub use disk::{FileClass, has_all_classes};
 
 /// A probe without an answer in this time proves that the link is blocked; working links answer in
@@ -34,8 +36,14 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const PROOF_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
+pub enum Injector {
+    Supervisor(ClusterHandle),
+    Commands(RemoteNodes),
+}
+
+#[derive(Debug)]
 pub struct Nemesis {
-    handle: ClusterHandle,
+    injector: Injector,
     recorder: Recorder,
     leaders: Leaders,
     lasting: Option<Duration>,
@@ -66,9 +74,9 @@ impl ActiveFault {
 impl Nemesis {
     /// With `lasting`, the supervisor ends every fault after that time at the latest, so that a
     /// killed scenario leaves none behind.
-    pub fn new(handle: ClusterHandle, context: &RunContext, lasting: Option<Duration>) -> Self {
+    pub fn new(injector: Injector, context: &RunContext, lasting: Option<Duration>) -> Self {
         Self {
-            handle,
+            injector,
             recorder: context.recorder.clone(),
             leaders: context.leaders.clone(),
             lasting,
@@ -76,8 +84,13 @@ impl Nemesis {
         }
     }
 
-    pub fn handle(&self) -> &ClusterHandle {
-        &self.handle
+    pub fn handle(&self) -> Result<&ClusterHandle, ScenarioError> {
+        match &self.injector {
+            Injector::Supervisor(handle) => Ok(handle),
+            Injector::Commands(_) => Err(ScenarioError::Unsupported(
+                "this fault needs a cluster of chronik-dev".into(),
+            )),
+        }
     }
 
     /// Sends SIGKILL. The fault is proven when the processes are gone.
@@ -95,14 +108,7 @@ impl Nemesis {
         kind: FaultKind,
         nodes: &[NodeId],
     ) -> Result<FaultId, ScenarioError> {
-        let action = match kind {
-            FaultKind::Stop => NodeAction::Stop,
-            _ => NodeAction::Kill,
-        };
-        let before = self.handle.status().await?;
-        let fault = self.begin(kind, nodes);
-        self.act(action, nodes).await?;
-        self.prove(fault, nodes, &before, gone).await?;
+        let fault = self.signal(kind, nodes).await?;
         for node in nodes {
             self.leaders.exited(*node);
         }
@@ -111,10 +117,36 @@ impl Nemesis {
 
     /// Sends SIGSTOP. The fault is proven when the processes are in state T (stopped).
     pub async fn pause(&mut self, nodes: &[NodeId]) -> Result<FaultId, ScenarioError> {
-        let before = self.handle.status().await?;
-        let fault = self.begin(FaultKind::Pause, nodes);
-        self.act(NodeAction::Pause, nodes).await?;
-        self.prove(fault, nodes, &before, paused).await?;
+        self.signal(FaultKind::Pause, nodes).await
+    }
+
+    /// Kills, stops or pauses nodes, and proves it.
+    async fn signal(
+        &mut self,
+        kind: FaultKind,
+        nodes: &[NodeId],
+    ) -> Result<FaultId, ScenarioError> {
+        if let Injector::Commands(remote) = &self.injector {
+            let remote = remote.clone();
+            let connections = remote.connect(nodes).await?;
+            let fault = self.begin(kind, nodes);
+            self.proven(fault, remote.inject(kind, &connections).await?);
+            return Ok(fault);
+        }
+        let before = self.handle()?.status().await?;
+        let fault = self.begin(kind, nodes);
+        let action = match kind {
+            FaultKind::Pause => NodeAction::Pause,
+            FaultKind::Stop => NodeAction::Stop,
+            _ => NodeAction::Kill,
+        };
+        self.act(action, nodes).await?;
+        let proof = if kind == FaultKind::Pause {
+            paused
+        } else {
+            gone
+        };
+        self.prove(fault, nodes, &before, proof).await?;
         Ok(fault)
     }
 
@@ -158,7 +190,7 @@ impl Nemesis {
         edges: Vec<(NodeId, NodeId)>,
     ) -> Result<FaultId, ScenarioError> {
         let fault = self.begin_on(kind, &[], edges.clone(), Some(links.clone()));
-        self.handle.break_links(links, self.lasting).await?;
+        self.handle()?.break_links(links, self.lasting).await?;
         let proof = until("every broken link is blocked", PROOF_WITHIN, async || {
             self.links_blocked(&edges).await
         });
@@ -191,6 +223,9 @@ impl Nemesis {
     }
 
     async fn revert(&self, began: &FaultBegan) -> Result<(), ScenarioError> {
+        if let Injector::Commands(remote) = &self.injector {
+            return remote.undo(began.kind, &began.nodes).await;
+        }
         match began.kind {
             FaultKind::Kill | FaultKind::Stop => self.act(NodeAction::Start, &began.nodes).await,
             FaultKind::Pause => self.act(NodeAction::Resume, &began.nodes).await,
@@ -213,9 +248,9 @@ impl Nemesis {
     /// Heals all links, because the supervisor cannot heal single ones, then injects the other link
     /// faults again.
     async fn heal_but(&self, healed: FaultId) -> Result<(), ScenarioError> {
-        self.handle.heal().await?;
+        self.handle()?.heal().await?;
         for links in self.others(healed).filter_map(|other| other.links.clone()) {
-            self.handle.break_links(links, self.lasting).await?;
+            self.handle()?.break_links(links, self.lasting).await?;
         }
         Ok(())
     }
@@ -256,8 +291,9 @@ impl Nemesis {
         before: &ClusterStatus,
         proof: fn(u32, &NodeView) -> Result<String, String>,
     ) -> Result<(), ScenarioError> {
+        let handle = self.handle()?;
         let proof = until("the fault is proven", PROOF_WITHIN, async || {
-            let now = self.handle.status().await;
+            let now = handle.status().await;
             let now = now.map_err(|error| error.to_string())?;
             let mut proofs = Vec::new();
             for node in nodes {
@@ -302,8 +338,9 @@ impl Nemesis {
     }
 
     async fn running(&self, nodes: &[NodeId]) -> Result<(), ScenarioError> {
+        let handle = self.handle()?;
         until("killed nodes start", PROOF_WITHIN, async || {
-            let status = self.handle.status().await;
+            let status = handle.status().await;
             let status = status.map_err(|error| error.to_string())?;
             for node in nodes {
                 let pid = view(&status, *node)?.pid;
@@ -318,7 +355,7 @@ impl Nemesis {
         let reverts = matches!(action, NodeAction::Start | NodeAction::Resume);
         let lasting = self.lasting.filter(|_| !reverts);
         let select = Selector::Nodes(nodes.to_vec());
-        self.handle.act(action, select, lasting).await?;
+        self.handle()?.act(action, select, lasting).await?;
         Ok(())
     }
 
@@ -327,9 +364,10 @@ impl Nemesis {
         edges: &[(NodeId, NodeId)],
         what: &str,
     ) -> Result<(), ScenarioError> {
+        let handle = self.handle()?;
         until(what, ANSWER_WITHIN, async || {
             for (from, to) in edges {
-                let answered = self.handle.probe_link(*from, *to, ANSWER_WITHIN).await;
+                let answered = handle.probe_link(*from, *to, ANSWER_WITHIN).await;
                 answered.map_err(|why| format!("{from} to {to}: {why}"))?;
             }
             Ok(())
@@ -339,8 +377,9 @@ impl Nemesis {
 
     /// Probes all links at the same time. Fails if any probe is answered.
     async fn links_blocked(&self, edges: &[(NodeId, NodeId)]) -> Result<String, String> {
+        let handle = self.handle().map_err(|error| error.to_string())?;
         let probes = edges.iter().map(async |(from, to)| {
-            match self.handle.probe_link(*from, *to, PROBE_TIMEOUT).await {
+            match handle.probe_link(*from, *to, PROBE_TIMEOUT).await {
                 Ok(()) => Err(format!("a probe from {from} to {to} was answered")),
                 Err(how) => Ok(format!("probe {from}..{to}: {how}")),
             }

@@ -2,7 +2,8 @@
 //!
 //! [`data`] is the stable format of `scenario --json`. [`full`] adds every run in full: each metric
 //! with the start and end of its measurement, every invariant and every violation. A value that was
-//! not measured is null, never 0. Interrupted scenarios are counted as unknown.
+//! not measured is null, never 0. Interrupted scenarios are counted as unknown, those with an
+//! expected loss as failed.
 
 use serde_json::{Map, Value, json};
 
@@ -32,7 +33,7 @@ fn with_scenarios(report: &Report, show: impl Fn(&ScenarioReport) -> Value) -> V
         "verdict": report.conclusion().name(),
         "scenarios": report.scenarios.iter().map(show).collect::<Value>(),
         "passed": report.number_of(Conclusion::Pass),
-        "failed": report.number_of(Conclusion::Fail),
+        "failed": report.number_of(Conclusion::Fail) + report.number_of(Conclusion::ExpectedLoss),
         "skipped": report.skipped.iter().map(skipped).collect::<Value>(),
         "unknown": report.number_of(Conclusion::Unknown)
             + report.number_of(Conclusion::Interrupted),

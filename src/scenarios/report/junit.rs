@@ -79,9 +79,9 @@ fn status(invariant: &InvariantReport) -> TestCaseStatus {
             status.set_description(shown.join("\n"));
             status
         }
-        InvariantResult::Unknown => {
+        InvariantResult::Unknown | InvariantResult::ExpectedLoss => {
             let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
-            status.set_type("unknown");
+            status.set_type(invariant.result.name());
             status.set_message(remark);
             status.set_description(invariant.remarks.join("\n"));
             status

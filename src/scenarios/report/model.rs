@@ -168,6 +168,8 @@ pub enum Conclusion {
     Unknown,
     /// The run was interrupted, and no invariant had been violated until then.
     Interrupted,
+    /// Faults lost acked records, as the engine's settings allow.
+    ExpectedLoss,
     /// An invariant was violated.
     Fail,
 }
@@ -179,6 +181,7 @@ impl Conclusion {
             .is_some_and(|end| end.how == EndReason::Interrupted);
         match verdict {
             Verdict::Failed => Self::Fail,
+            Verdict::ExpectedLoss => Self::ExpectedLoss,
             Verdict::Passed | Verdict::Unknown if interrupted => Self::Interrupted,
             Verdict::Passed => Self::Pass,
             Verdict::Unknown => Self::Unknown,
@@ -190,20 +193,21 @@ impl Conclusion {
         match self {
             Self::Pass => "pass",
             Self::Fail => "fail",
+            Self::ExpectedLoss => "expected-loss",
             Self::Unknown => "unknown",
             Self::Interrupted => "interrupted",
         }
     }
 
     pub fn word(self) -> String {
-        self.name().to_uppercase()
+        self.name().to_uppercase().replace('-', " ")
     }
 
     pub fn sign(self) -> &'static str {
         match self {
             Self::Pass => "✅",
             Self::Fail => "❌",
-            Self::Unknown => "⚠️",
+            Self::Unknown | Self::ExpectedLoss => "⚠️",
             Self::Interrupted => "⏹️",
         }
     }

@@ -51,7 +51,7 @@ impl Conclusion {
         match self {
             Self::Pass => SpanStyle::Good,
             Self::Fail => SpanStyle::Bad,
-            Self::Unknown | Self::Interrupted => SpanStyle::Doubt,
+            Self::Unknown | Self::Interrupted | Self::ExpectedLoss => SpanStyle::Doubt,
         }
     }
 }
@@ -88,6 +88,7 @@ fn overall(report: &Report) -> [Line; 2] {
     let (all, passed) = (report.scenarios.len(), report.number_of(Conclusion::Pass));
     let others = [
         (Conclusion::Fail, "failed"),
+        (Conclusion::ExpectedLoss, "with expected loss"),
         (Conclusion::Unknown, "unknown"),
         (Conclusion::Interrupted, "interrupted"),
     ];
@@ -117,6 +118,9 @@ fn closing(report: &Report, conclusion: Conclusion) -> String {
             format!("{} PASSED, {skipped} NOT RUN", several(all, "SCENARIO"))
         }
         Conclusion::Fail => format!("{} FAILED", some(Conclusion::Fail)),
+        Conclusion::ExpectedLoss => {
+            format!("{} LOST RECORDS, AS THE SETTINGS ALLOW", some(conclusion))
+        }
         Conclusion::Unknown if all == 0 => String::from("INCONCLUSIVE: nothing ran"),
         Conclusion::Unknown => {
             let unknown = some(Conclusion::Unknown);

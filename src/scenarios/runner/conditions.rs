@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::scenario_run::{PROGRESS_WITHIN, ScenarioRun};
+use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
 use crate::client::http;
 use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
@@ -51,7 +51,7 @@ impl ScenarioRun {
     /// files stay empty until a segment is sealed.
     pub async fn has_all_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
-        let dir = self.nemesis()?.handle().dir().node_data(node);
+        let dir = self.nemesis()?.handle()?.dir().node_data(node);
         until_now(
             "the node has files of every class",
             COMPLETE_WITHIN,
@@ -71,7 +71,7 @@ impl ScenarioRun {
         let own = |workload: &&Workload| workload.topic == output.number;
         for workload in self.workloads.iter().filter(own) {
             workload.keep_transaction_open();
-            until_now("a transaction is open", PROGRESS_WITHIN, || {
+            until_now("a transaction is open", self.limit(), || {
                 let is_open = workload.has_open_transaction();
                 is_open.then_some(()).ok_or_else(|| String::from("none is"))
             })
@@ -79,7 +79,7 @@ impl ScenarioRun {
         }
         let partition = TopicPartition(output.number, 0);
         let goal = self.acked_end(partition) + (SMALL_SEGMENT / self.plan.size) as i64;
-        until_now("a segment is sealed", PROGRESS_WITHIN, || {
+        until_now("a segment is sealed", self.limit(), || {
             let end = self.acked_end(partition);
             let last = || format!("the last acked record has offset {}", end - 1);
             (end > goal).then_some(()).ok_or_else(last)
@@ -179,7 +179,7 @@ impl ScenarioRun {
     /// Waits until a running node that cannot append new records has left every ISR of a topic.
     pub async fn falls_behind(&self, node: NodeId, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until the node falls behind");
-        until("a full node leaves the ISR", PROGRESS_WITHIN, async || {
+        until("a full node leaves the ISR", self.limit(), async || {
             for (_, view) in self.views().await? {
                 let topic = view.topic(&topic.name).ok_or("the topic is missing")?;
                 let mut partitions = topic.partitions.iter();
@@ -259,20 +259,16 @@ impl ScenarioRun {
         let view = self.in_sync(topic, 1).await?;
         let partition = view.topic(topic).and_then(|topic| topic.partition(0));
         let partition = partition.expect("it was just seen to be in sync");
-        until(
-            "a write with acks=all is acked",
-            PROGRESS_WITHIN,
-            async || {
-                write_probe(
-                    &self.context,
-                    topic,
-                    partition.leader.ok_or("it has no leader")?,
-                )
-                .await
-            },
-        )
+        until("a write with acks=all is acked", self.limit(), async || {
+            write_probe(
+                &self.context,
+                topic,
+                partition.leader.ok_or("it has no leader")?,
+            )
+            .await
+        })
         .await?;
-        until("replicas return the record", PROGRESS_WITHIN, async || {
+        until("replicas return the record", self.limit(), async || {
             for node in &partition.replicas {
                 let replica = Replica {
                     context: &self.context,
@@ -280,7 +276,7 @@ impl ScenarioRun {
                     topic,
                     partition: NOT_RECORDED,
                 };
-                let read = replica.read(0..1, PROGRESS_WITHIN).await;
+                let read = replica.read(0..1, self.limit()).await;
                 let unread = read.unread.map(|why| format!("{node}: {why}"));
                 unread.map_or(Ok(()), Err)?;
             }
@@ -313,31 +309,27 @@ impl ScenarioRun {
             let last = views.pop().map(|(_, view)| view);
             last.ok_or_else(|| String::from("the cluster has no nodes"))
         };
-        until("all replicas are in sync again", PROGRESS_WITHIN, in_sync).await
+        until("all replicas are in sync again", self.limit(), in_sync).await
     }
 
     pub async fn all_listed(&self) -> Result<(), ScenarioError> {
-        until(
-            "every broker lists all brokers",
-            PROGRESS_WITHIN,
-            async || {
-                let nodes = self.nodes();
-                for (node, view) in self.views().await? {
-                    let listed: Vec<_> = view.brokers.iter().map(|broker| broker.id).collect();
-                    if listed != nodes {
-                        return Err(format!("{node} lists {listed:?}"));
-                    }
+        until("every broker lists all brokers", self.limit(), async || {
+            let nodes = self.nodes();
+            for (node, view) in self.views().await? {
+                let listed: Vec<_> = view.brokers.iter().map(|broker| broker.id).collect();
+                if listed != nodes {
+                    return Err(format!("{node} lists {listed:?}"));
                 }
-                Ok(())
-            },
-        )
+            }
+            Ok(())
+        })
         .await
     }
 
     /// Waits until all nodes report the same metadata leader. This reads the nodes' status, because
     /// brokers may name themselves as the controller in metadata responses (KIP-590).
     pub async fn metadata_has_leader(&self) -> Result<(), ScenarioError> {
-        until("the metadata has one leader", PROGRESS_WITHIN, async || {
+        until("the metadata has one leader", self.limit(), async || {
             self.same_leader().await
         })
         .await
@@ -358,7 +350,7 @@ impl ScenarioRun {
     }
 
     pub async fn metrics_answer(&self) -> Result<(), ScenarioError> {
-        until("every metrics port answers", PROGRESS_WITHIN, async || {
+        until("every metrics port answers", self.limit(), async || {
             for (node, addr) in &self.cluster.metrics {
                 let answer = http::get(*addr, "/metrics", ANSWER_WITHIN).await;
                 let (code, body) = answer.map_err(|error| format!("{node}: {error}"))?;

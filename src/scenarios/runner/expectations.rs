@@ -88,8 +88,13 @@ impl ScenarioRun {
     }
 
     /// Expects that no partition was without an ack for longer than `limit` after `since`. The
-    /// limit is extended by this machine's delays.
+    /// limit is extended by this machine's delays. Another engine has the limit of its file.
     pub fn expect_gap_within(&self, since: Micros, limit: Duration) {
+        let limit = self
+            .plan
+            .engine
+            .file()
+            .map_or(limit, |file| file.limits.outage);
         let (to, allowed) = (self.now(), self.extended(limit));
         let recorder = &self.context.recorder;
         let largest = recorder.with_history(|history| largest_gap(history, since, to));

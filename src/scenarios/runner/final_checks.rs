@@ -14,9 +14,6 @@ use crate::scenarios::workload::{
     LoadTopic, Replica, Searcher, abort, committed_offsets, group_of, metadata_seen,
 };
 
-/// Time limit of each final check. After all faults are healed, replicas must become equal within
-/// this time.
-const CONVERGED_WITHIN: Duration = Duration::from_secs(10);
 /// How long a log end has to stay the same before replicas are compared.
 const STABLE_FOR: Duration = Duration::from_millis(100);
 
@@ -90,15 +87,15 @@ impl ScenarioRun {
             topic: &topic.name,
             partition,
         };
-        let mut deadline = Instant::now() + CONVERGED_WITHIN;
+        let mut deadline = Instant::now() + self.limit();
         loop {
             // If the node does not report its log start, read from offset 0.
             let start = self.log_start(node, &topic.name, partition.1).await;
             let start = start.unwrap_or(0);
-            let read = replica.read(start..goal, CONVERGED_WITHIN).await;
+            let read = replica.read(start..goal, self.limit()).await;
             match self.log_start(node, &topic.name, partition.1).await {
                 // Records expired during the read: read again.
-                Ok(now) if now > start => deadline = Instant::now() + CONVERGED_WITHIN,
+                Ok(now) if now > start => deadline = Instant::now() + self.limit(),
                 Ok(_) if read.unread.is_none() => return self.record(Event::Replica(read)),
                 _ if Instant::now() > deadline => return self.record(Event::Replica(read)),
                 _ => {}
@@ -119,7 +116,7 @@ impl ScenarioRun {
                     topic: &topic.name,
                     partition,
                 };
-                replica.read_stable(goal, CONVERGED_WITHIN)
+                replica.read_stable(goal, self.limit())
             }));
         }
         for read in futures::future::join_all(reads).await {
@@ -138,7 +135,7 @@ impl ScenarioRun {
     ) -> Result<i64, ScenarioError> {
         let leader = self.leader(partition).await?;
         let mut last = (None, Instant::now());
-        let end = until("the log end stays the same", CONVERGED_WITHIN, async || {
+        let end = until("the log end stays the same", self.limit(), async || {
             let end = self.log_end(leader, &topic.name, partition).await?;
             if last.0 != Some(end.end) {
                 last = (Some(end.end), Instant::now());
@@ -148,9 +145,30 @@ impl ScenarioRun {
             is_stable.then_some(end).ok_or_else(growing)
         });
         let end = end.await?;
-        let goal = self.acked_end(partition).max(end.end);
+        let goal = self.durable_end(partition).max(end.end);
         self.record(Event::LogEnd(end));
         Ok(goal)
+    }
+
+    /// The offset after the last record that was acked and must not be lost. If faults may lose acked
+    /// records, only the acks of the last phase count.
+    fn durable_end(&self, partition: TopicPartition) -> i64 {
+        if self.plan.allowed_loss().is_none() {
+            return self.acked_end(partition);
+        }
+        self.context.recorder.with_history(|history| {
+            let since = history
+                .phases
+                .last()
+                .map(|mark| mark.at)
+                .unwrap_or_default();
+            let late = history
+                .attempts
+                .iter()
+                .filter(|it| it.partition == partition && it.sent >= since);
+            let ends = late.filter_map(|it| Some(it.acked()? + i64::from(it.values.1)));
+            ends.max().unwrap_or(0)
+        })
     }
 
     /// Asks every broker for the coordinator of each consumer group, and records the committed
@@ -164,7 +182,7 @@ impl ScenarioRun {
             });
             let brokers = self.context.brokers.values();
             for addr in brokers.filter(|_| has_committed) {
-                let offsets = until("a group's offsets are read", CONVERGED_WITHIN, async || {
+                let offsets = until("a group's offsets are read", self.limit(), async || {
                     committed_offsets(&self.context.recorder, *addr, &topic).await
                 });
                 for committed in offsets.await? {
@@ -181,7 +199,7 @@ impl ScenarioRun {
         abort(&mut self.observers).await;
         let alike = until(
             "all nodes report the same metadata",
-            CONVERGED_WITHIN,
+            self.limit(),
             async || {
                 let views = self.views().await?;
                 match differing(&views) {
@@ -195,7 +213,7 @@ impl ScenarioRun {
             Ok(views) => views,
             Err(_late) => {
                 let what = "every node reports its metadata";
-                until(what, CONVERGED_WITHIN, async || self.views().await).await?
+                until(what, self.limit(), async || self.views().await).await?
             }
         };
         for (node, view) in views {

@@ -28,19 +28,20 @@ use super::catalogue::Scenario;
 use super::checker::check_history;
 use super::error::ScenarioError;
 use super::history::{
-    EndReason, Event, Expectation, ExpectationResult, Header, MinimumEvidence, RecordingError,
-    ScenarioEnd, VERSION, millis,
+    EndReason, EnginePromises, Event, Expectation, ExpectationResult, Header,
+    InapplicableInvariant, MinimumEvidence, RecordingError, ScenarioEnd, VERSION, millis,
 };
 use super::machine;
 use super::metrics::measure;
 use super::report::{self, Conclusion, NodeFiles, RunReport};
 use super::workload::{HistorySink, Leaders, Recorder, RunContext};
-use crate::model::{NodeId, Settings, defaults};
+use crate::client::producer::Acks;
+use crate::model::{Engine, NodeId, Settings, defaults};
 use crate::supervisor::{ControlErrorCode, NodeAction, Selector, UserDirs};
 use target::TargetCluster;
 
 pub use expectations::IN_FLIGHT;
-pub use scenario_run::{PROGRESS_WITHIN, ScenarioRun};
+pub use scenario_run::ScenarioRun;
 pub use target::Target;
 
 /// Minimum number of segments that each partition seals in a run with small segments.
@@ -49,6 +50,10 @@ const SEALED: u64 = 5;
 #[derive(Debug, Clone)]
 pub struct RunPlan {
     pub target: Target,
+    /// What the nodes run. It decides the time limits, and which invariants apply.
+    pub engine: Engine,
+    /// With [`Acks::One`] no producer is idempotent.
+    pub acks: Acks,
     /// The directories that contain the user's clusters.
     pub user_dirs: UserDirs,
     /// The `--set` values for a fresh cluster.
@@ -67,6 +72,53 @@ pub struct RunPlan {
     pub repeat: String,
     /// Where to save the history, the logs and the data of a failed run; `None` saves nothing.
     pub keep: Option<ArtifactTarget>,
+}
+
+impl RunPlan {
+    /// A plan with the defaults of `chronik-dev scenario` and a random seed.
+    pub fn new(target: Target, engine: Engine, user_dirs: UserDirs) -> Self {
+        Self {
+            target,
+            engine,
+            user_dirs,
+            acks: Acks::All,
+            settings: Settings::default(),
+            messages: defaults::SCENARIO_MESSAGES,
+            size: defaults::SCENARIO_SIZE as usize,
+            seed: u64::from(rand::random::<u32>()),
+            lasting: defaults::CHAOS_LASTS,
+            sync_p50: None,
+            repeat: String::new(),
+            keep: None,
+        }
+    }
+
+    /// Why a fault may lose acked records with this engine and these settings.
+    pub fn allowed_loss(&self) -> Option<String> {
+        let may_lose = &self.engine.file()?.may_lose;
+        let acks = (self.acks == Acks::One).then_some(("acks", "1"));
+        let mut settings = self
+            .settings
+            .iter()
+            .chain(acks)
+            .map(|(key, value)| format!("{key}={value}"));
+        settings.find_map(|setting| Some(format!("with {setting}, {}", may_lose.get(&setting)?)))
+    }
+
+    fn promises(&self) -> Option<EnginePromises> {
+        let file = self.engine.file()?;
+        let excepted = file
+            .not_applicable
+            .iter()
+            .map(|(invariant, why)| InapplicableInvariant {
+                invariant: *invariant,
+                why: why.clone(),
+            });
+        Some(EnginePromises {
+            excepted: excepted.collect(),
+            allowed_loss: self.allowed_loss(),
+        })
+    }
 }
 
 /// Where the files of one run are saved.
@@ -218,13 +270,19 @@ fn sealing(plan: &RunPlan, scenario: Scenario) -> u64 {
 
 async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioError> {
     let nodes = target::nodes(plan).await?;
-    scenario.check(&plan.target, nodes.len())?;
+    scenario.check(plan, nodes.len())?;
     let settings = [
         ("messages", plan.messages.to_string()),
         ("size", plan.size.to_string()),
         ("seed", plan.seed.to_string()),
     ];
-    let settings = settings.into_iter().chain(machine(plan));
+    let engine = plan.engine.file().map(|file| ("engine", file.name.clone()));
+    let acks = (plan.acks == Acks::One).then(|| ("acks", String::from("1")));
+    let settings = settings
+        .into_iter()
+        .chain(engine)
+        .chain(acks)
+        .chain(machine(plan));
     let settings = settings.map(|(key, value)| (key.to_owned(), value));
     let whole = with_settings(plan, scenario);
     let set = whole.settings.iter();
@@ -241,6 +299,7 @@ async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioE
             each: sealing(plan, scenario),
             ..scenario.minimum_evidence(nodes.len(), plan)
         },
+        engine: plan.promises(),
         skipped: scenario.not_applicable(&plan.target),
         nodes,
         settings: settings.chain(set).collect(),
@@ -278,6 +337,7 @@ fn context(
         recorder: recorder.clone(),
         brokers: cluster.brokers.clone(),
         leaders: Leaders::default(),
+        acks: plan.acks,
         run: recorder.with_history(|history| history.header.run),
     })
 }

@@ -20,13 +20,11 @@ use crate::scenarios::history::{
     TopicPartition,
 };
 use crate::scenarios::metrics::REJOINED;
-use crate::scenarios::nemesis::Nemesis;
+use crate::scenarios::nemesis::{Injector, Nemesis, RemoteNodes};
 use crate::scenarios::workload::{
     LoadProfile, LoadTopic, Replica, RunContext, Workload, abort, observe,
 };
 
-/// The cluster must make progress within this time whenever a quorum can communicate.
-pub const PROGRESS_WITHIN: Duration = Duration::from_secs(10);
 /// If the cluster was running before the scenario, its supervisor ends each fault after this time,
 /// in case the scenario is killed. This is longer than any fault of a scenario.
 const MAX_FAULT_DURATION: Duration = Duration::from_mins(1);
@@ -38,7 +36,7 @@ pub struct ScenarioRun {
     pub plan: RunPlan,
     pub context: RunContext,
     pub cluster: TargetCluster,
-    /// Injects and reverts faults. `None` for [`Target::Foreign`].
+    /// Injects and reverts faults. `None` for [`Target::Foreign`] without fault commands.
     pub nemesis: Option<Nemesis>,
     /// The topics created so far.
     pub topics: Vec<LoadTopic>,
@@ -66,9 +64,16 @@ impl ScenarioRun {
         // A cluster that was started for the scenario is removed at the end, so its faults need no
         // time limit.
         let lasting = matches!(plan.target, Target::Named(_)).then_some(MAX_FAULT_DURATION);
+        let injector = match &plan.target {
+            Target::Foreign(_, Some(commands)) => Some(Injector::Commands(RemoteNodes::new(
+                commands.clone(),
+                context.brokers.clone(),
+            ))),
+            _ => handle.map(Injector::Supervisor),
+        };
         Self {
             plan: plan.clone(),
-            nemesis: handle.map(|handle| Nemesis::new(handle, &context, lasting)),
+            nemesis: injector.map(|injector| Nemesis::new(injector, &context, lasting)),
             observers: observe(&context),
             searchers: JoinSet::new(),
             context,
@@ -79,6 +84,11 @@ impl ScenarioRun {
             loaded: Vec::new(),
             delays: MachineDelays::watch(disk),
         }
+    }
+
+    /// The cluster must make progress within this time whenever a quorum can communicate.
+    pub fn limit(&self) -> Duration {
+        self.plan.engine.progress_within()
     }
 
     pub fn nodes(&self) -> Vec<NodeId> {
@@ -187,7 +197,7 @@ impl ScenarioRun {
 
     /// Stops the load on one topic, waits for its pending records and ends its clients.
     pub async fn end_load(&mut self, topic: &LoadTopic) {
-        let deadline = Instant::now() + PROGRESS_WITHIN;
+        let deadline = Instant::now() + self.limit();
         self.loaded.retain(|loaded| loaded != topic);
         let own = |workload: &mut Workload| workload.topic == topic.number;
         for mut workload in self.workloads.extract_if(.., own) {
@@ -199,7 +209,7 @@ impl ScenarioRun {
     /// Stops all load, waits for pending records and ends the clients.
     pub async fn pause_load(&mut self) {
         self.step("stopping the load");
-        let deadline = Instant::now() + PROGRESS_WITHIN;
+        let deadline = Instant::now() + self.limit();
         self.loaded.clear();
         for mut workload in self.workloads.drain(..) {
             workload.drain(deadline).await;
@@ -243,7 +253,7 @@ impl ScenarioRun {
         let since = self.now();
         let partitions: Vec<_> = self.loaded.iter().flat_map(LoadTopic::all).collect();
         let each = wanted / (2 * partitions.len().max(1) as u64);
-        until_now("records are acked", PROGRESS_WITHIN, || {
+        until_now("records are acked", self.limit(), || {
             let acked = partitions
                 .iter()
                 .map(|partition| self.acked(*partition, since));
@@ -276,7 +286,7 @@ impl ScenarioRun {
     /// Waits until `wanted` records are acked in total.
     pub async fn all_acked(&self, wanted: u64) -> Result<(), ScenarioError> {
         // The deadline assumes a rate of at least 1,000 acked records a second.
-        let within = PROGRESS_WITHIN + Duration::from_millis(wanted);
+        let within = self.limit() + Duration::from_millis(wanted);
         until_now("every record is acked", within, || {
             match self.context.recorder.acked() {
                 acked if acked >= wanted => Ok(()),
@@ -288,7 +298,7 @@ impl ScenarioRun {
 
     /// Waits until clients have read `wanted` records of a topic.
     pub async fn all_read(&self, topic: &LoadTopic, wanted: u64) -> Result<(), ScenarioError> {
-        until_now("every record is read by a client", PROGRESS_WITHIN, || {
+        until_now("every record is read by a client", self.limit(), || {
             let read: i64 = self.context.recorder.with_history(|history| {
                 let mut ends = BTreeMap::new();
                 for read in &history.reads {
@@ -311,7 +321,7 @@ impl ScenarioRun {
 
     /// Waits until a node's metadata names a leader of the partition, and returns the leader.
     pub async fn leader(&self, partition: TopicPartition) -> Result<NodeId, ScenarioError> {
-        until_now("a partition has a leader", PROGRESS_WITHIN, || {
+        until_now("a partition has a leader", self.limit(), || {
             let leader = self.context.leaders.of(partition);
             leader.ok_or_else(|| String::from("no node reports one"))
         })
@@ -321,7 +331,7 @@ impl ScenarioRun {
     /// Waits until every partition of a topic has a leader that is not in `old`.
     pub async fn replaced(&self, topic: &LoadTopic, old: &[NodeId]) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
-        until_now("new leaders are elected", PROGRESS_WITHIN, || {
+        until_now("new leaders are elected", self.limit(), || {
             for partition in topic.all() {
                 match self.context.leaders.of(partition) {
                     Some(leader) if !old.contains(&leader) => {}
@@ -346,7 +356,7 @@ impl ScenarioRun {
         self.step("waiting for the node to catch up");
         for topic in &self.topics {
             for partition in topic.all() {
-                let caught_up = until("a restarted node catches up", PROGRESS_WITHIN, async || {
+                let caught_up = until("a restarted node catches up", self.limit(), async || {
                     self.caught_up(node, &topic.name, partition).await
                 });
                 for end in caught_up.await? {
@@ -420,7 +430,7 @@ impl ScenarioRun {
 
     /// Waits until `length` has passed since `since`.
     pub async fn until_after(&self, since: Micros, length: Duration) -> Result<(), ScenarioError> {
-        until_now("time passes", length + PROGRESS_WITHIN, || {
+        until_now("time passes", length + self.limit(), || {
             match self.now().since(since) {
                 passed if passed >= length => Ok(()),
                 passed => Err(format!("{} ms have passed", passed.as_millis())),
@@ -442,14 +452,15 @@ impl ScenarioRun {
     /// Stops the load and waits until every pending record is acked or rejected.
     pub async fn settle(&mut self) {
         self.step("finishing the load");
-        let deadline = Instant::now() + PROGRESS_WITHIN;
+        let deadline = Instant::now() + self.limit();
         let mut settled = true;
         for workload in &mut self.workloads {
             settled &= workload.drain(deadline).await;
         }
         let why = String::from("some records were still pending at the deadline");
+        let limit = self.limit().as_secs();
         self.expect(
-            "every record is acked or rejected within 10 s of healing",
+            &format!("every record is acked or rejected within {limit} s of healing"),
             settled.then_some(()).ok_or(why),
         );
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -10,6 +11,7 @@ use tokio::task::JoinSet;
 use super::RunPlan;
 use crate::client::bootstrap;
 use crate::model::{ClusterSpec, NodeId, NodePorts};
+use crate::scenarios::FaultCommands;
 use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{Event, NodeChange, NodeEvent};
 use crate::scenarios::workload::{Brokers, Recorder, brokers};
@@ -21,20 +23,20 @@ use crate::supervisor::{
 /// Time limit for a running cluster to respond when the scenario connects to it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum Target {
     /// A fresh cluster of this many nodes, removed at the end.
     Fresh(u16),
     /// A running chronik-dev cluster; all faults are healed at the end.
     Named(ClusterName),
-    /// Any Kafka-compatible cluster, which is accessible through the Kafka protocol only.
-    Foreign(Vec<SocketAddr>),
+    /// Any Kafka-compatible cluster, and the commands that inject faults into it.
+    Foreign(Vec<SocketAddr>, Option<Arc<FaultCommands>>),
 }
 
 impl Target {
-    /// Whether faults can be injected into processes and links.
-    pub fn can_be_broken(&self) -> bool {
-        !matches!(self, Self::Foreign(_))
+    /// Whether a supervisor owns the processes and the links.
+    pub fn is_supervised(&self) -> bool {
+        !matches!(self, Self::Foreign(..))
     }
 }
 
@@ -43,7 +45,7 @@ impl std::fmt::Display for Target {
         match self {
             Self::Fresh(nodes) => write!(f, "a fresh cluster of {nodes} nodes"),
             Self::Named(name) => write!(f, "cluster {name}"),
-            Self::Foreign(addrs) => {
+            Self::Foreign(addrs, _) => {
                 let addrs: Vec<String> = addrs.iter().map(ToString::to_string).collect();
                 f.write_str(&addrs.join(","))
             }
@@ -54,7 +56,7 @@ impl std::fmt::Display for Target {
 #[derive(Debug)]
 pub struct TargetCluster {
     pub brokers: Brokers,
-    /// HTTP addresses of the nodes. Empty for [`Target::Foreign`].
+    /// HTTP addresses of the nodes. Empty for [`Target::Foreign`] and for other engines.
     pub metrics: BTreeMap<NodeId, SocketAddr>,
     /// Search addresses of the nodes; empty if search is off.
     pub search: BTreeMap<NodeId, SocketAddr>,
@@ -70,7 +72,7 @@ pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
     match &plan.target {
         Target::Fresh(nodes) => Ok((1..=u64::from(*nodes)).map(NodeId).collect()),
         Target::Named(name) => Ok(locate(&plan.user_dirs, name)?.node_ids().collect()),
-        Target::Foreign(addrs) => {
+        Target::Foreign(addrs, _) => {
             let (_, view) = bootstrap::any(addrs, ANSWER_WITHIN).await?;
             Ok(view.brokers.iter().map(|broker| broker.id).collect())
         }
@@ -96,20 +98,16 @@ impl TargetCluster {
                     ..cluster
                 })
             }
-            Target::Foreign(addrs) => Self::foreign(addrs).await,
+            Target::Foreign(addrs, _) => Self::foreign(addrs).await,
         }
     }
 
     async fn fresh(plan: &RunPlan, nodes: u16, recorder: &Recorder) -> Result<Self, ScenarioError> {
-        let name = format!(
-            "scenario-{}-{:04x}",
-            std::process::id(),
-            rand::random::<u16>()
-        );
-        let name: ClusterName = name.parse().expect("digits and dashes are a name");
+        let name = ClusterName::unique("scenario");
         let request = LaunchRequest {
             nodes: Some(nodes),
             settings: plan.settings.clone(),
+            engine: Some(plan.engine.clone()),
             ..LaunchRequest::ephemeral(name.clone())
         };
         let log = plan.user_dirs.open_supervisor_log(&name);
@@ -134,8 +132,9 @@ impl TargetCluster {
         events.spawn(listen(handle.subscribe().await?, recorder.clone()));
         let plans = || spec.node_ids().zip(&spec.ports.0);
         let kafka = plans().map(|(node, ports): (NodeId, &NodePorts)| (node, local(ports.kafka)));
-        let metrics = plans().map(|(node, ports)| (node, local(ports.metrics)));
-        let search = plans().filter_map(|(node, ports)| Some((node, local(ports.search?))));
+        let own = || plans().filter(|_| spec.engine.is_own());
+        let metrics = own().filter_map(|(node, ports)| Some((node, local(ports.metrics?))));
+        let search = own().filter_map(|(node, ports)| Some((node, local(ports.search?))));
         Ok(Self {
             brokers: brokers(kafka),
             metrics: metrics.collect(),

@@ -35,10 +35,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::error::{ScenarioError, until};
 use super::history::{History, TopicPartition, ValueHeader, ValueId, topic_hash};
 use crate::client::CallError;
 use crate::client::admin::{Admin, ProducerIdentity};
+use crate::client::producer::Acks;
 use crate::model::NodeId;
+use crate::model::defaults::PROGRESS_WITHIN;
 use consumer::Cursor;
 use member::Member;
 use metadata_observer::MetadataObserver;
@@ -81,6 +84,7 @@ pub struct RunContext {
     /// The run's number. Every value contains it, so that readers recognize the records of other
     /// runs.
     pub run: u64,
+    pub acks: Acks,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -188,16 +192,20 @@ impl Workload {
         topic: &LoadTopic,
         clients: LoadProfile,
         size: usize,
-    ) -> Result<Self, CallError> {
+    ) -> Result<Self, ScenarioError> {
         let mut workload = Self::new(topic);
         let plain = ProducerOptions {
             identity: None,
+            acks: context.acks,
             size,
             timeout: ATTEMPT_TIMEOUT,
             broker_choice: BrokerChoice::Next,
         };
         let idempotent = ProducerOptions {
-            identity: Some(identity(context).await?),
+            identity: match context.acks {
+                Acks::All => Some(identity(context).await?),
+                Acks::One => None,
+            },
             ..plain
         };
         let most = match clients {
@@ -393,16 +401,25 @@ fn holds(context: &RunContext, partition: TopicPartition, node: NodeId) -> bool 
     context.recorder.with_history(holds)
 }
 
-/// A new producer id from the first broker that returns one.
-async fn identity(context: &RunContext) -> Result<ProducerIdentity, CallError> {
-    let mut last = None;
-    for addr in context.brokers.values() {
-        match identity_from(*addr).await {
-            Ok(identity) => return Ok(identity),
-            Err(error) => last = Some(error),
-        }
-    }
-    Err(last.expect("a cluster has a broker"))
+/// A new producer id from the first broker that returns one. Apache Kafka rejects the first request
+/// to each broker, while the broker gets a block of ids.
+async fn identity(context: &RunContext) -> Result<ProducerIdentity, ScenarioError> {
+    let mut brokers = context
+        .brokers
+        .values()
+        .copied()
+        .collect::<Vec<_>>()
+        .into_iter()
+        .cycle();
+    until(
+        "a broker returns a producer id",
+        PROGRESS_WITHIN,
+        async move || {
+            let addr = brokers.next().ok_or("there are no brokers")?;
+            identity_from(addr).await.map_err(|error| error.to_string())
+        },
+    )
+    .await
 }
 
 async fn identity_from(addr: SocketAddr) -> Result<ProducerIdentity, CallError> {

@@ -65,6 +65,7 @@ pub struct ProducerOptions {
     /// The producer id that each partition starts with; `None` without idempotence. After repeated
     /// sequence errors, a partition gets a new producer id.
     pub identity: Option<ProducerIdentity>,
+    pub acks: Acks,
     /// Bytes of each value.
     pub size: usize,
     /// Timeout of an attempt.
@@ -259,8 +260,8 @@ impl PartitionProducer {
         batch: &Batch,
     ) -> Option<(PendingResponse<ProduceRequest>, u32, Micros)> {
         let batches = [(self.config.partition.1, batch.bytes.clone())];
-        let timeout = self.config.options.timeout;
-        let request = produce_request(&self.config.topic, batches, Acks::All, timeout);
+        let ProducerOptions { acks, timeout, .. } = self.config.options;
+        let request = produce_request(&self.config.topic, batches, acks, timeout);
         let line = self.route.line().await.ok()?;
         let sent = self.config.recorder.now();
         let response = line.connection.try_send(request).ok()?;

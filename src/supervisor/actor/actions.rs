@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::node_entry::ProcessFault;
 use super::{Supervisor, SupervisorExit};
 use crate::model::NodeId;
-use crate::model::defaults::STOP_GRACE;
+
 use crate::supervisor::control::NodeAction;
 use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
 use crate::supervisor::event::ClusterEvent;
@@ -82,8 +82,14 @@ impl Supervisor {
                 node.expect_exit(node.kill_at());
             }
             NodeAction::Stop if node.runs() => {
-                let terminate = ProcessCommand::Signal(Signal::SIGTERM);
-                node.stop(terminate, Instant::now() + STOP_GRACE);
+                let engine = &self.spec.engine;
+                let signal = engine
+                    .file()
+                    .map_or(Signal::SIGTERM, |file| file.stop.signal);
+                node.stop(
+                    ProcessCommand::Signal(signal),
+                    Instant::now() + engine.stop_grace(),
+                );
                 self.emit(ClusterEvent::NodeStopping { node: id });
             }
             NodeAction::Pause if node.state().can_answer() => node.signal(Signal::SIGSTOP),
@@ -150,6 +156,13 @@ impl Supervisor {
     }
 
     fn break_links(&mut self, fault: Fault, lasting: Option<Duration>) -> Result<(), ControlError> {
+        if let Some(why) = self.spec.engine.why_no_relays() {
+            let message = format!(
+                "`net` is not available with engine {}",
+                self.spec.engine.name()
+            );
+            return Err(ControlError::new(ControlErrorCode::Precondition, message).fact(why));
+        }
         let injected = match &mut self.relays {
             Some(relays) => relays.apply(fault, lasting).map(drop),
             None => Err(FaultError::NoRelays),

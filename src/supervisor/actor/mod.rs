@@ -20,6 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::control::server::ControlContext;
+use super::engine::poll::PolledState;
 use super::error::ControlError;
 use super::event::{ClusterEvent, StartPhase};
 use super::network::Relays;
@@ -60,6 +61,8 @@ pub enum Event {
 #[derive(Debug)]
 pub enum NodeEvent {
     Report(NodeReport),
+    /// The state of a node of another engine has changed.
+    Polled(PolledState),
     /// The process printed a line on stdout that is not a node report.
     InvalidLine,
     /// The process has stopped after SIGSTOP.
@@ -148,6 +151,7 @@ impl Supervisor {
     /// The channels through which the control socket reaches this supervisor.
     pub fn context(&self) -> ControlContext {
         ControlContext {
+            engine: self.spec.engine.clone(),
             events: self.events.clone(),
             status: self.status.subscribe(),
             cluster_events: self.cluster_events.clone(),
@@ -230,6 +234,7 @@ impl Supervisor {
             cluster: self.spec.name.clone(),
             state: self.state(&nodes),
             cluster_id: self.spec.id,
+            engine: self.spec.engine.file().map(|file| file.name.clone()),
             leader: leader.map(|leader| leader.to_string()),
             term: self.leader.map(|(_, term)| term),
             took_ms: self.took.map(|took| took.as_secs_f64() * 1e3),

@@ -236,8 +236,9 @@ mod tests {
         let ports = NodePorts {
             kafka: 1,
             raft: 2,
-            metrics: 3,
+            metrics: Some(3),
             search: None,
+            ..NodePorts::default()
         };
         let mut node = NodeEntry::new(NodeId(1), ports, "data".into(), "log".into());
         assert_eq!(node.state(), NodeState::Idle);

@@ -4,9 +4,11 @@ use tokio::sync::mpsc;
 
 use super::node_entry::ProcessFault;
 use super::{Event, NodeEvent, Supervisor};
-use crate::model::{NodeId, NodeReport, NodeSpec, Peer};
+use crate::model::{Engine, NodeId, NodeReport, NodeSpec, Peer};
 use crate::supervisor::control::NodeAction;
 use crate::supervisor::control::probe;
+use crate::supervisor::engine::launch::NodeTemplates;
+use crate::supervisor::engine::poll::NodePoller;
 use crate::supervisor::event::ClusterEvent;
 use crate::supervisor::process::exit::ProcessExit;
 use crate::supervisor::process::task::{self, MAX_COMMANDS};
@@ -46,7 +48,21 @@ impl Supervisor {
     }
 
     fn write_spec(&self, node: NodeId) -> Result<(), SpawnError> {
-        let written = self.claimed.dir().write_node_spec(&self.node_spec(node));
+        let (spec, dir) = (&self.spec, self.claimed.dir());
+        let written = match &spec.engine {
+            Engine::Own => dir.write_node_spec(node, &self.node_spec(node)),
+            Engine::External(engine) => {
+                let templates = NodeTemplates {
+                    engine,
+                    spec,
+                    dir,
+                    node,
+                };
+                let write = |(name, text): (&str, String)| dir.write_node_file(node, name, &text);
+                dir.write_node_spec(node, &templates.command())
+                    .and_then(|()| templates.files().try_for_each(write))
+            }
+        };
         written.map_err(|source| SpawnError::Files { node, source })
     }
 
@@ -55,7 +71,10 @@ impl Supervisor {
         let log = dir.open_node_log(node);
         let log = log.map_err(|source| SpawnError::Files { node, source })?;
         let log_from = log.metadata().map_or(0, |found| found.len());
-        let process = self.spawner.node(&dir.node_spec(node), log);
+        let process = match self.spec.engine {
+            Engine::Own => self.spawner.node(&dir.node_spec(node), log),
+            Engine::External(_) => self.spawner.engine(&dir.node_spec(node), log),
+        };
         let process = process.map_err(|source| SpawnError::Spawn { node, source })?;
         let pid = process.pid();
         let pid = pid.expect("a process that was just spawned is not reaped");
@@ -64,6 +83,15 @@ impl Supervisor {
         entry.on_start(pid, commands, log_from);
         let task = task::run(entry.process_id(), process, queue, self.events.clone());
         self.tasks.spawn(task);
+        if let Engine::External(engine) = &self.spec.engine {
+            let poller = NodePoller {
+                engine: engine.clone(),
+                process: entry.process_id(),
+                ports: entry.ports,
+                nodes: self.spec.nodes(),
+            };
+            entry.probe(poller.run(self.events.clone()));
+        }
         self.emit(ClusterEvent::NodeSpawned { node, pid });
         Ok(())
     }
@@ -97,9 +125,17 @@ impl Supervisor {
 
     pub fn on_node_event(&mut self, id: NodeId, event: NodeEvent) {
         let node = &mut self.nodes[id.position()];
+        let was_ready = node.observed.ready;
         match event {
             NodeEvent::Report(NodeReport::Notice { text }) => self.notice(format!("{id}: {text}")),
             NodeEvent::Report(report) => self.on_report(id, report),
+            // A paused or stopping node fails its polls, as expected.
+            NodeEvent::Polled(state) => {
+                node.observed.learn_polled(id, state);
+                if !node.state().can_answer() {
+                    return;
+                }
+            }
             NodeEvent::InvalidLine => {
                 self.notice(format!(
                     "{id} printed a line on stdout that is not a report"
@@ -124,6 +160,9 @@ impl Supervisor {
             NodeEvent::ProbeFailed(reason) => node.observed.probe = Some(reason),
             NodeEvent::Exited(exit) => self.on_exit(id, exit),
         }
+        if self.nodes[id.position()].observed.ready != was_ready {
+            self.emit_readiness(id);
+        }
     }
 
     fn on_report(&mut self, id: NodeId, report: NodeReport) {
@@ -139,13 +178,17 @@ impl Supervisor {
         } else if becomes_ready && !node.observed.healthy {
             node.probe(probe::health(process, ports, events));
         }
+    }
+
+    fn emit_readiness(&self, id: NodeId) {
+        let node = &self.nodes[id.position()];
         // Emit nothing here while the cluster starts: `emit_waits` then reports which nodes are
         // ready, and what the others wait for.
-        if self.start.is_some() || was_ready == node.observed.ready {
+        if self.start.is_some() {
             return;
         }
         let reason = node.observed.not_ready.clone().unwrap_or_default();
-        self.emit(if becomes_ready {
+        self.emit(if node.observed.ready {
             ClusterEvent::NodeReady { node: id }
         } else {
             ClusterEvent::NodeNotReady { node: id, reason }

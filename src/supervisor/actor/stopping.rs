@@ -1,5 +1,6 @@
 //! Stops a cluster: asks all nodes to stop at once, waits, and kills those that are still running.
 
+use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
 use super::node_entry::NodeEntry;
@@ -13,7 +14,7 @@ use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
     /// Closes the stdin of all nodes at once. They flush and exit without transferring their
-    /// leaderships.
+    /// leaderships. The nodes of another engine get a signal instead.
     pub fn stop_all(&mut self, exit: SupervisorExit) {
         if self.stopping.is_some() {
             return;
@@ -27,10 +28,16 @@ impl Supervisor {
                 SupervisorExit::Failed(ControlError::new(ControlErrorCode::Interrupted, message))
             }
         });
+        let how = match self.spec.engine.file() {
+            None => ProcessCommand::CloseStdin,
+            // The data is removed anyway, and a JVM takes seconds to stop.
+            Some(_) if self.spec.ephemeral => ProcessCommand::Signal(Signal::SIGKILL),
+            Some(file) => ProcessCommand::Signal(file.stop.signal),
+        };
         let kill_at = Instant::now() + STOP_GRACE;
         for node in &mut self.nodes {
             node.fault = None;
-            node.stop(ProcessCommand::CloseStdin, kill_at);
+            node.stop(how, kill_at);
         }
         self.emit_running();
     }

@@ -10,15 +10,14 @@ use super::election::{ElectionGroup, ElectionMeasurement};
 use super::selector::SelectorContext;
 use super::server::ControlContext;
 use super::{ActionRequest, ActionResult, NodeAction};
-use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
+use crate::model::defaults::READY_TIMEOUT;
 use crate::model::{NodeId, show_duration};
 use crate::supervisor::actor::Command;
 use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
 use crate::supervisor::status::{ClusterStatus, NodeState, NodeView};
 
-/// Timeout until a process has exited or started. An exit takes at most the grace period, after
-/// which the process is killed.
-const REAPED_WITHIN: Duration = STOP_GRACE.saturating_add(Duration::from_secs(5));
+/// Timeout until a process has started, or has exited after its grace period.
+const REAPED_WITHIN: Duration = Duration::from_secs(10);
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
 const PAUSED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -41,11 +40,12 @@ pub async fn act(
     let began = Instant::now();
     let election = ElectionMeasurement::expected(group, old_leader, request, &nodes, &before);
     let status = context.status.clone();
+    let elected = election.watch(status, began, context.engine.progress_within());
     let work = async {
         apply(context, request, &nodes).await?;
         Ok::<_, ControlError>(began.elapsed())
     };
-    let (took, elected) = tokio::join!(work, election.watch(status, began));
+    let (took, elected) = tokio::join!(work, elected);
     warnings.extend(elected.warning);
     Ok(ActionResult {
         nodes: affected,
@@ -140,7 +140,8 @@ async fn apply_one(
         NodeAction::Start => wait_started(context, nodes).await,
         NodeAction::Pause => wait(context, nodes, (PAUSED_WITHIN, "to pause"), paused).await,
         _ if action.ends_process() => {
-            wait(context, nodes, (REAPED_WITHIN, "to exit"), exited).await
+            let within = context.engine.stop_grace() + REAPED_WITHIN;
+            wait(context, nodes, (within, "to exit"), exited).await
         }
         _ => Ok(()),
     }

@@ -163,8 +163,8 @@ impl ClusterHandle {
         to: NodeId,
         within: Duration,
     ) -> Result<(), String> {
-        let address = link_probe::dial_address(&self.dir, from, to).await?;
-        link_probe::answers(address, within).await
+        let (address, greeting) = link_probe::target(&self.dir, from, to).await?;
+        link_probe::answers(address, greeting, within).await
     }
 
     /// Stops the cluster and waits until its supervisor has exited.

@@ -15,9 +15,6 @@ use super::{ActionRequest, NodeAction, probe};
 use crate::model::{NodeId, NodePorts};
 use crate::supervisor::status::{ClusterStatus, NodeView};
 
-/// How long to wait for a new leader. If a majority has not elected one by then, more time does not
-/// help.
-const ELECTED_WITHIN: Duration = Duration::from_secs(10);
 /// How long to wait for a new leader after a paused leader has been resumed (`pause --for`). If the
 /// other nodes elected one during the pause, they report it within this time.
 const NAMED_WITHIN: Duration = Duration::from_millis(500);
@@ -133,11 +130,13 @@ impl ElectionMeasurement {
         }
     }
 
-    /// Waits for a new leader if an election is expected. Otherwise returns the current leader.
+    /// Waits up to `limit` for a new leader if an election is expected. Otherwise
+    /// returns the current leader.
     pub async fn watch(
         self,
         mut status: watch::Receiver<Arc<ClusterStatus>>,
         began: Instant,
+        limit: Duration,
     ) -> ElectionResult {
         if !self.expected {
             let unaffected = |leader: &NodeId| !self.affected.contains(leader);
@@ -148,8 +147,8 @@ impl ElectionMeasurement {
             };
         }
         let ends = self.pause.map(|pause| pause.saturating_add(NAMED_WITHIN));
-        let ends = ends.filter(|ends| *ends < ELECTED_WITHIN);
-        let within = ends.unwrap_or(ELECTED_WITHIN);
+        let ends = ends.filter(|ends| *ends < limit);
+        let within = ends.unwrap_or(limit);
         let found = timeout_at(began + within, self.next_leader(&mut status)).await;
         match found.ok().flatten() {
             Some(leader) => ElectionResult {

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::client::admin::{Admin, ClusterView};
+use crate::client::status::StatusConnection;
 use crate::client::{http, leaderless};
 use crate::model::{NodeId, NodePorts, NodeStatus};
 use crate::supervisor::actor::{Event, NodeEvent};
@@ -44,7 +45,7 @@ pub async fn brokers(
 
 /// Requests `/health/ready` from a node until it returns 200.
 pub async fn health(process_id: NodeProcessId, ports: NodePorts, events: mpsc::Sender<Event>) {
-    let address = loopback(ports.metrics);
+    let address = loopback(ports.metrics.expect("our own node has this port"));
     repeat(process_id, events, || async move {
         let reason = match http::get(address, "/health/ready", ANSWER_WITHIN).await {
             Ok((200, _)) => return (NodeEvent::Healthy, true),
@@ -95,18 +96,15 @@ pub async fn fill_in(status: &mut ClusterStatus) {
     status.leaderless_partitions = leaderless(&brokers, None, STATUS_WITHIN).await;
 }
 
-/// What the running nodes report on `/status`, except those that do not answer in time.
+/// What the running nodes report, except those that do not answer in time.
 pub async fn node_statuses(status: &ClusterStatus) -> Vec<NodeStatus> {
     let running = status.nodes.iter();
     let running = running.filter(|node| node.pid.is_some() && node.state != NodeState::Paused);
-    let requests = running.map(|node| node_status(node.ports));
+    let requests = running.map(async |node| {
+        let connection = StatusConnection::open(status.status_port(node), STATUS_WITHIN);
+        connection.await?.get(node.id).await
+    });
     join_all(requests).await.into_iter().flatten().collect()
-}
-
-async fn node_status(ports: NodePorts) -> Option<NodeStatus> {
-    let answer = http::get(loopback(ports.metrics), "/status", STATUS_WITHIN).await;
-    let (code, body) = answer.ok()?;
-    (code == 200).then(|| serde_json::from_slice(&body).ok())?
 }
 
 fn load(node: &NodeStatus, all: &[NodeStatus]) -> NodePartitionStats {
@@ -128,6 +126,6 @@ fn load(node: &NodeStatus, all: &[NodeStatus]) -> NodePartitionStats {
     }
 }
 
-fn loopback(port: u16) -> SocketAddr {
+pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }

@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 
 use super::selector::Selector;
 use super::{ActionRequest, NodeAction, Request, Response, act, probe};
-use crate::model::show_duration;
+use crate::model::{Engine, show_duration};
 use crate::ports::ACCEPT_PAUSE;
 use crate::supervisor::actor::{Command, Event};
 use crate::supervisor::error::{ControlError, ControlErrorCode};
@@ -37,6 +37,7 @@ const WRITE_WITHIN: Duration = Duration::from_secs(5);
 /// What a connection needs to serve a request.
 #[derive(Debug, Clone)]
 pub struct ControlContext {
+    pub engine: Engine,
     pub events: mpsc::Sender<Event>,
     pub status: watch::Receiver<Arc<ClusterStatus>>,
     pub cluster_events: broadcast::Sender<ClusterEvent>,
@@ -282,6 +283,7 @@ mod tests {
         let socket = ControlSocket::bind(&path).unwrap();
         let (view, seen) = watch::channel(picture(&[]));
         let context = ControlContext {
+            engine: Engine::Own,
             events: mpsc::channel(1).0,
             status: seen,
             cluster_events: broadcast::channel(1).0,

@@ -1,7 +1,7 @@
 //! Relays the connections from one node to another: a listener, and the accepted connections.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -12,7 +12,7 @@ use tracing::debug;
 
 use super::connection::{Route, prepare, relay_connection};
 use super::fault::{Direction, LinkFault};
-use crate::model::NodeId;
+
 use crate::ports::ACCEPT_PAUSE;
 
 /// Maximum number of connections of one relay. Normally there are two. During a cut there are more,
@@ -81,19 +81,18 @@ pub struct Relay {
 pub struct RelayControl(watch::Sender<EdgeState>);
 
 impl Relay {
-    /// Listens on a port that the kernel chooses. Must be called within the tokio runtime that
-    /// serves the ping connections; `data` serves all others.
+    /// Must be called within the tokio runtime that serves the ping connections; `data` serves all
+    /// others.
     pub fn start(
-        from: NodeId,
-        to: NodeId,
+        listen: SocketAddr,
         upstream: SocketAddr,
         data: &Handle,
     ) -> io::Result<(Self, RelayControl)> {
-        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let listener = std::net::TcpListener::bind(listen)?;
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let address = listener.local_addr()?;
-        debug!(%from, %to, %address, %upstream, "relay is listening");
+        debug!(%address, %upstream, "relay is listening");
         let (control, state) = watch::channel(EdgeState::NO_FAULTS);
         let mut tasks = JoinSet::new();
         let route = Route {

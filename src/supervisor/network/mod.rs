@@ -28,7 +28,7 @@ mod stream_copier;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ use edge::{Relay, RelayControl};
 use fault::LinkFault;
 pub use fault::{ActiveFault, Fault, FaultError, FaultId};
 
-use crate::model::{NodeId, PortPlan};
+use crate::model::{Engine, NodeId, PortPlan};
 
 const MAX_FAULTS: usize = 64;
 
@@ -54,7 +54,7 @@ type Edge = (NodeId, NodeId);
 #[derive(Debug)]
 pub struct Relays {
     nodes: BTreeSet<NodeId>,
-    edges: BTreeMap<Edge, Relay>,
+    edges: Vec<(Edge, Relay)>,
     faults: Arc<FaultTable>,
     next_id: u64,
     timers: JoinSet<()>,
@@ -80,27 +80,29 @@ struct RelayRuntimes {
 /// end faults.
 #[derive(Debug)]
 struct FaultTable {
-    controls: BTreeMap<Edge, RelayControl>,
+    controls: Vec<(Edge, RelayControl)>,
     active: watch::Sender<Vec<ActiveFault>>,
 }
 
 impl Relays {
-    /// Starts a relay for each of the N(N-1) edges.
-    pub fn start(plan: &PortPlan) -> io::Result<Self> {
+    /// Starts the relays of the N(N-1) edges.
+    pub fn start(plan: &PortPlan, engine: &Engine) -> io::Result<Self> {
         let runtimes = RelayRuntimes {
             pings: RelayRuntime::open("relay-pings")?,
             data: RelayRuntime::open("relays")?,
         };
         let _entered = runtimes.pings.handle().enter();
         let nodes: BTreeSet<NodeId> = (1..=plan.0.len() as u64).map(NodeId).collect();
-        let mut edges = BTreeMap::new();
-        let mut controls = BTreeMap::new();
+        let mut edges = Vec::new();
+        let mut controls = Vec::new();
         for from in &nodes {
             for to in nodes.iter().filter(|to| *to != from) {
-                let upstream = SocketAddr::from((Ipv4Addr::LOCALHOST, plan.of(*to).raft));
-                let (relay, control) = Relay::start(*from, *to, upstream, runtimes.data.handle())?;
-                edges.insert((*from, *to), relay);
-                controls.insert((*from, *to), control);
+                for (listen, port) in routes(plan, engine, (*from, *to)) {
+                    let upstream = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+                    let (relay, control) = Relay::start(listen, upstream, runtimes.data.handle())?;
+                    edges.push(((*from, *to), relay));
+                    controls.push(((*from, *to), control));
+                }
             }
         }
         let (active, _) = watch::channel(Vec::new());
@@ -116,7 +118,8 @@ impl Relays {
 
     /// The address at which `from` reaches `to`; `None` if there is no relay between them.
     pub fn dial_address(&self, from: NodeId, to: NodeId) -> Option<SocketAddr> {
-        self.edges.get(&(from, to)).map(Relay::address)
+        let found = self.edges.iter().find(|(edge, _)| *edge == (from, to));
+        found.map(|(_, relay)| relay.address())
     }
 
     /// Injects a fault that ends after `lasting`. `None`: it lasts until [`Self::heal_all`].
@@ -167,6 +170,24 @@ impl Relays {
     pub fn watch(&self) -> watch::Receiver<Vec<ActiveFault>> {
         self.faults.active.subscribe()
     }
+}
+
+/// The address of the relays through which a node of another engine reaches a peer. Such a peer
+/// advertises one port to all nodes, so the relays of its links differ in their address.
+pub fn relay_ip(from: NodeId, to: NodeId) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, from.0 as u8, to.0 as u8)
+}
+
+/// For each relay of an edge: where it listens, and the port to which it connects.
+fn routes(plan: &PortPlan, engine: &Engine, (from, to): Edge) -> Vec<(SocketAddr, u16)> {
+    let Some(file) = engine.file() else {
+        return vec![((Ipv4Addr::LOCALHOST, 0).into(), plan.of(to).raft)];
+    };
+    let services = file.links.iter().flat_map(|links| &links.ports);
+    let ports = services.filter_map(|service| plan.of(to).of(*service.get_ref()));
+    ports
+        .map(|port| ((relay_ip(from, to), port).into(), port))
+        .collect()
 }
 
 impl RelayRuntime {

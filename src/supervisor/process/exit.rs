@@ -16,6 +16,8 @@ use crate::supervisor::error::ControlError;
 #[serde(rename_all = "snake_case")]
 pub enum ProcessExit {
     Code(i32),
+    /// The exit code of another engine, whose meaning is not known.
+    EngineCode(i32),
     Signal(i32),
     /// The exit status is not known.
     Unknown,
@@ -35,6 +37,7 @@ impl fmt::Display for ProcessExit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Code(code) => write!(f, "exit code {code} ({})", NodeExit::describe(*code)),
+            Self::EngineCode(code) => write!(f, "exit code {code}"),
             Self::Signal(number) => match Signal::try_from(*number) {
                 Ok(signal) => write!(f, "killed by {}", signal.as_str()),
                 Err(_) => write!(f, "killed by signal {number}"),

@@ -7,15 +7,28 @@
 //! The kernel kills a node when the *thread* that spawned it ends (`PDEATHSIG`). So
 //! [`Spawner::node`] may be called from the main thread only; [`assert_main_thread`] checks that.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "this is the one file that spawns"
+)]
+
+use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+
+use super::exit::ProcessExit;
+use crate::model::unseal;
+use crate::supervisor::engine::launch::EngineCommand;
 
 /// The options of jemalloc in nodes and supervisors: unused memory goes back to the system after one
 /// second. The default is ten seconds, in which a node that creates and deletes many topics grows by
@@ -35,6 +48,8 @@ pub struct NodeProcess {
     stdin: Option<ChildStdin>,
     /// The pipe with the node's report lines.
     pub reports: Option<ChildStdout>,
+    /// Only for another engine: kills the processes that the node has started.
+    group: Option<ExitWatcher>,
 }
 
 impl Spawner {
@@ -62,6 +77,26 @@ impl Spawner {
         Ok(NodeProcess {
             stdin: child.stdin.take(),
             reports: child.stdout.take(),
+            group: None,
+            child,
+        })
+    }
+
+    /// Spawns a node of another engine: `PROGRAM exec-engine FILE`, see [`exec_engine`].
+    pub fn engine(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
+        let child = Command::new(&self.program)
+            .arg("exec-engine")
+            .arg(spec)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .process_group(0)
+            .kill_on_drop(true)
+            .spawn()?;
+        Ok(NodeProcess {
+            group: Some(ExitWatcher::killing_group_of(&child)?),
+            stdin: None,
+            reports: None,
             child,
         })
     }
@@ -79,15 +114,102 @@ impl Spawner {
             .spawn()
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "this is the one file that spawns"
-    )]
     fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.env("_RJEM_MALLOC_CONF", ALLOCATOR_OPTIONS);
         command
     }
+}
+
+/// Formats the storage if necessary, then replaces this process by the engine. On Linux the kernel
+/// kills the engine when the supervisor exits, because `exec` keeps `PDEATHSIG`.
+pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
+    let spec: EngineCommand = unseal(&std::fs::read_to_string(spec)?).map_err(io::Error::other)?;
+    #[cfg(target_os = "linux")]
+    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+    if std::os::unix::process::parent_id() != spec.parent_pid {
+        return Err(io::Error::other("the supervisor has exited"));
+    }
+    let command = |words: &[String]| {
+        let mut command = std::process::Command::new(&words[0]);
+        command
+            .args(&words[1..])
+            .envs(&spec.env)
+            .current_dir(&spec.directory);
+        command
+    };
+    let failed = |words: &[String], error| io::Error::other(format!("{}: {error}", words[0]));
+    if !spec.format.is_empty() {
+        let status = command(&spec.format).status();
+        let status = status.map_err(|error| failed(&spec.format, error))?;
+        if !status.success() {
+            return Err(io::Error::other(format!(
+                "the format step failed ({status})"
+            )));
+        }
+    }
+    Err(failed(&spec.command, command(&spec.command).exec()))
+}
+
+/// A shell that runs a script when this value is dropped, or when this process exits in any way,
+/// SIGKILL included. It waits for the end of a pipe, in a process group of its own.
+#[derive(Debug)]
+pub struct ExitWatcher(Child);
+
+impl ExitWatcher {
+    /// Runs a command of the user, and kills it after `limit`.
+    pub fn running(command: &str, limit: Duration) -> io::Result<Self> {
+        let seconds = limit.as_secs().max(1);
+        let script =
+            format!(r#"sh -c "$1" & p=$!; (sleep {seconds}; kill -9 $p) & wait $p; kill $!"#);
+        Self::spawn(&script, command)
+    }
+
+    /// Kills the process group that `leader` leads. `PDEATHSIG` exists on Linux only, and does not
+    /// reach the children of a process.
+    pub fn killing_group_of(leader: &Child) -> io::Result<Self> {
+        let pid = leader
+            .id()
+            .expect("a process that was just spawned is not reaped");
+        Self::spawn(r#"kill -s KILL -- "-$1""#, &pid.to_string())
+    }
+
+    fn spawn(script: &str, argument: &str) -> io::Result<Self> {
+        shell(&format!("read cancelled && exit; {script}"))
+            .args(["chronik-dev", argument])
+            .stdin(Stdio::piped())
+            .spawn()
+            .map(Self)
+    }
+
+    /// Ends the shell without running the script.
+    pub async fn cancel(mut self) {
+        if let Some(stdin) = &mut self.0.stdin {
+            // This fails only if the shell was killed.
+            drop(stdin.write_all(b"\n").await);
+        }
+    }
+}
+
+fn shell(script: &str) -> Command {
+    let mut command = Command::new("/bin/sh");
+    command
+        .args(["-c", script])
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(0);
+    command
+}
+
+/// Runs a shell command of the user. If the future is dropped, all processes of the command are
+/// killed. Those that it leaves running after its own exit stay: it may have started a broker.
+pub async fn shell_command(script: &str, stderr: File) -> io::Result<ExitStatus> {
+    let mut child = shell(script).stderr(stderr).spawn()?;
+    let watcher = ExitWatcher::killing_group_of(&child)?;
+    let status = child.wait().await;
+    watcher.cancel().await;
+    status
 }
 
 /// Where a user's command writes its stdout.
@@ -99,10 +221,6 @@ pub enum StdoutTarget {
 }
 
 /// Spawns a command of the user on our terminal, with additional environment variables.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "this is the one file that spawns"
-)]
 pub fn user_command(
     words: &[OsString],
     environment: &[(&str, String)],
@@ -130,7 +248,10 @@ impl NodeProcess {
 
     /// Sends a signal. Does nothing if the process was reaped.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        send(&self.child, signal)
+        match (&self.group, self.pid()) {
+            (Some(_), Some(pid)) => Ok(killpg(Pid::from_raw(pid.cast_signed()), signal)?),
+            _ => send(&self.child, signal),
+        }
     }
 
     /// Makes the node flush and exit without transferring its leaderships.
@@ -138,8 +259,11 @@ impl NodeProcess {
         self.stdin = None;
     }
 
-    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
-        self.child.wait().await
+    pub async fn wait(&mut self) -> ProcessExit {
+        match self.child.wait().await.map(ProcessExit::from) {
+            Ok(ProcessExit::Code(code)) if self.group.is_some() => ProcessExit::EngineCode(code),
+            exit => exit.unwrap_or(ProcessExit::Unknown),
+        }
     }
 }
 

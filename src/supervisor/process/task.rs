@@ -11,7 +11,6 @@ use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use super::exit::ProcessExit;
 use super::lines::Lines;
 use super::spawn::{NodeProcess, is_stopped};
 use crate::model::NodeId;
@@ -52,8 +51,7 @@ pub async fn run(
 ) {
     // Sending fails only if the supervisor itself has ended.
     let send = async |event| drop(events.send(Event::Node(process_id, event)).await);
-    let reports = process.reports.take().expect("a node's stdout is piped");
-    let mut lines = Some(Lines::new(reports));
+    let mut lines = process.reports.take().map(Lines::new);
     let exit = loop {
         tokio::select! {
             line = next_line(&mut lines) => match line {
@@ -67,7 +65,7 @@ pub async fn run(
                     send(event).await;
                 }
             }
-            status = process.wait() => break status.map_or(ProcessExit::Unknown, ProcessExit::from),
+            exit = process.wait() => break exit,
         }
     };
     let deadline = Instant::now() + READ_REST_WITHIN;

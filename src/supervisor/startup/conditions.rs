@@ -6,12 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{NodeId, NodeReport};
+use crate::supervisor::engine::poll::PolledState;
 use crate::supervisor::event::StartPhase;
 
 /// What a node process has reported, and the results of probes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct ObservedState {
+    /// Whether the state comes from polling a node of another engine.
+    pub polled: bool,
     pub bound: bool,
     /// The peers to which the node is connected.
     pub linked: BTreeSet<NodeId>,
@@ -39,6 +42,25 @@ pub struct ObservedState {
 }
 
 impl ObservedState {
+    /// Applies the result of a poll of the node `id`.
+    pub fn learn_polled(&mut self, id: NodeId, state: PolledState) {
+        self.polled = true;
+        self.bound = state.brokers.is_some();
+        self.serving = self.bound;
+        self.brokers = state.brokers.as_ref().map(Vec::len);
+        self.linked = state
+            .brokers
+            .into_iter()
+            .flatten()
+            .filter(|peer| *peer != id)
+            .collect();
+        self.leader = state.leader;
+        self.ready = state.not_ready.is_none();
+        self.healthy = self.ready;
+        self.has_been_ready |= self.ready;
+        self.not_ready = state.not_ready;
+    }
+
     /// Applies a report of the node.
     pub fn learn(&mut self, report: NodeReport) {
         match report {
@@ -201,15 +223,18 @@ impl StartConditions {
         goal: Option<&Goal>,
     ) -> Option<(StartPhase, String)> {
         if !node.bound {
-            return Some((StartPhase::Bound, String::from("its ports to be bound")));
+            let on = node.not_ready.as_deref().unwrap_or("its ports to be bound");
+            return Some((StartPhase::Bound, on.to_owned()));
         }
         if node.linked.len() < self.links {
             return Some((StartPhase::Linked, self.missing_links(id, node)));
         }
-        let Some(goal) = goal.filter(|goal| node.leader == Some((goal.leader, goal.term))) else {
+        // Other engines do not show which leader a follower knows, or what it has applied.
+        let follows = |goal: &&Goal| node.polled || node.leader == Some((goal.leader, goal.term));
+        let Some(goal) = goal.filter(follows) else {
             return Some((StartPhase::Led, missing_leader(node, goal)));
         };
-        if let Some(on) = missing_index(node, goal) {
+        if let Some(on) = missing_index(node, goal).filter(|_| !node.polled) {
             return Some((StartPhase::Applied, on));
         }
         let wanted = self.required_brokers();

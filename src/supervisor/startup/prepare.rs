@@ -13,7 +13,7 @@ use super::request::{DataLocation, LaunchRequest, LinkMode};
 use crate::model::defaults::{
     MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE, PORT_BASE,
 };
-use crate::model::{ClusterId, ClusterSpec, NodePorts, PortPlan, Settings};
+use crate::model::{ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service, Settings};
 use crate::ports::{
     self, AcquiredPorts, LeaseError, LockError, PlanPolicy, PortLease, PortLocks, PortTaken,
     SearchPortUse,
@@ -54,6 +54,9 @@ pub enum StartError {
     /// A port of the cluster is taken.
     #[error(transparent)]
     PortTaken(#[from] PortConflict),
+    /// A port is taken that the engine uses in every plan.
+    #[error("{0}; the engine cannot use another one")]
+    FixedPortTaken(PortConflict),
     /// The ports cannot be leased, for another reason than [`Self::PortTaken`].
     #[error(transparent)]
     NodePorts(LeaseError),
@@ -192,7 +195,7 @@ async fn prepare_spec(
     let locks = UserDirs::port_locks()?;
     let stored = dir.load_or_set_aside()?;
     let mut notices = Vec::new();
-    let (mut spec, lease) = if let Some(spec) = stored.clone() {
+    let (mut spec, mut lease) = if let Some(spec) = stored.clone() {
         check_name(dir.path(), &spec, request)?;
         check(&spec, request)?;
         let lease = lease_again(&locks, &spec.ports).await;
@@ -203,9 +206,15 @@ async fn prepare_spec(
         notices.extend(moved(&acquired));
         (new_spec(request, acquired.lease.plan()), acquired.lease)
     };
-    for (key, value) in request.settings.iter() {
-        let set = spec.settings.set(key, value);
-        set.expect("the settings of a request were checked when they were read");
+    spec.settings.extend(&request.settings);
+    if let Some(engine) = &request.engine {
+        spec.engine = engine.clone();
+    }
+    if !spec.engine.is_own() {
+        let doing = "release the ports to the engine";
+        lease
+            .allow_reuse()
+            .map_err(|source| StartError::System { doing, source })?;
     }
     let many = spec.nodes() > MAX_RELAYED_NODES;
     if many && request.links == LinkMode::Relayed {
@@ -218,7 +227,8 @@ async fn prepare_spec(
     if stored.is_none() {
         notices.extend(loss_of_one(spec.nodes()));
     }
-    spec.direct = many || request.links == LinkMode::Direct;
+    spec.direct =
+        many || request.links == LinkMode::Direct || spec.engine.why_no_relays().is_some();
     if stored.as_ref() != Some(&spec) {
         dir.save_spec(&spec)?;
     }
@@ -256,8 +266,14 @@ fn acquire(
     locks: &PortLocks,
     request: &LaunchRequest,
 ) -> Result<AcquiredPorts, StartError> {
-    let acquired = ports::acquire(locks, nodes(request), request.search, request.ports);
-    acquired.map_err(|error| conflict(user_dirs, None, error))
+    let layout = request.layout();
+    let acquired = ports::acquire(locks, nodes(request), &layout, request.ports);
+    acquired.map_err(|error| match conflict(user_dirs, None, error) {
+        StartError::PortTaken(it) if layout.fixed(it.taken.service).is_some() => {
+            StartError::FixedPortTaken(it)
+        }
+        other => other,
+    })
 }
 
 fn conflict(user_dirs: &UserDirs, stored: Option<&ClusterName>, error: LeaseError) -> StartError {
@@ -286,6 +302,7 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
         ports: plan.clone(),
         settings: Settings::default(),
         direct: false,
+        engine: request.engine.clone().unwrap_or_default(),
         ephemeral: request.home == DataLocation::Ephemeral,
     }
 }
@@ -294,7 +311,15 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
 fn check(spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> {
     let NodePorts { kafka, search, .. } = spec.ports.0[0];
     let nodes = request.nodes.map(usize::from);
+    let engine = request.engine.as_ref().unwrap_or(&spec.engine);
     let (stored, asked) = match (nodes, request.ports) {
+        _ if engine.name() != spec.engine.name() || engine.is_own() != spec.engine.is_own() => (
+            format!("engine {}", spec.engine.name()),
+            engine.name().to_owned(),
+        ),
+        _ if !has_ports_for(spec, engine) => {
+            ("other ports".to_owned(), "a changed engine file".to_owned())
+        }
         (Some(nodes), _) if nodes != spec.nodes() => {
             (format!("{} nodes", spec.nodes()), nodes.to_string())
         }
@@ -314,6 +339,17 @@ fn check(spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> 
         stored,
         asked,
     })
+}
+
+/// Whether an engine file that may have changed still needs the ports of the stored cluster.
+fn has_ports_for(spec: &ClusterSpec, engine: &Engine) -> bool {
+    spec.engine
+        .file()
+        .zip(engine.file())
+        .is_none_or(|(old, new)| {
+            let same = |service| old.has_port(service) == new.has_port(service);
+            old.fixed_ports == new.fixed_ports && Service::ALL.into_iter().all(same)
+        })
 }
 
 /// Rejects a request that contradicts the stored cluster. Does not check whether the cluster's
@@ -384,8 +420,12 @@ pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, 
         notices.extend(loss_of_one(ports.0.len()));
     }
     let many = ports.0.len() > MAX_RELAYED_NODES;
+    let engine = request
+        .engine
+        .as_ref()
+        .or(stored.as_ref().map(|spec| &spec.engine));
     Ok(DryRun {
-        links: if many {
+        links: if many || engine.and_then(Engine::why_no_relays).is_some() {
             LinkMode::Direct
         } else {
             request.links
@@ -404,6 +444,6 @@ fn planned(request: &LaunchRequest) -> Result<PortPlan, StartError> {
         PlanPolicy::Asked(base) => base,
         PlanPolicy::Default | PlanPolicy::Random => PORT_BASE,
     };
-    let plan = ports::plan(nodes(request), base, request.search);
+    let plan = ports::plan(nodes(request), base, &request.layout());
     plan.map_err(|error| StartError::NodePorts(error.into()))
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::conditions::AwaitedNodes;
-use crate::model::{Settings, defaults};
-use crate::ports::{PlanPolicy, SearchPortUse};
+use crate::model::{Engine, Settings, defaults};
+use crate::ports::{PlanPolicy, PortLayout, SearchPortUse};
 use crate::supervisor::state_dir::name::ClusterName;
 
 /// Where the directory of a cluster is.
@@ -37,6 +37,8 @@ pub struct LaunchRequest {
     pub cluster: ClusterName,
     /// `None`: as many as the stored cluster has, or the default.
     pub nodes: Option<u16>,
+    /// `None`: the engine of the stored cluster, or our own node.
+    pub engine: Option<Engine>,
     pub home: DataLocation,
     /// The ports of a new cluster. A stored cluster keeps its ports.
     pub ports: PlanPolicy,
@@ -57,6 +59,7 @@ impl LaunchRequest {
         Self {
             cluster,
             nodes: None,
+            engine: None,
             home: DataLocation::Default,
             ports: PlanPolicy::Default,
             search: SearchPortUse::On,
@@ -64,6 +67,14 @@ impl LaunchRequest {
             settings: Settings::default(),
             wait: AwaitedNodes::All,
             timeout: defaults::READY_TIMEOUT,
+        }
+    }
+
+    /// The ports of a new cluster.
+    pub fn layout(&self) -> PortLayout {
+        PortLayout {
+            search: self.search,
+            engine: self.engine.clone().unwrap_or_default(),
         }
     }
 

@@ -22,13 +22,14 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::model::{ClusterSpec, NodeId, NodeSpec, SealError, seal, unseal};
+use crate::model::{ClusterSpec, NodeId, SealError, seal, unseal};
 
 pub use catalog::{ClusterEntry, abandoned, find, list, sweep};
 pub use claim::{ClaimResult, ClaimedDir, claim, spec_in, take_existing};
 
 const MARKER: &str = ".chronik-dev";
 const SPEC: &str = "cluster.json";
+const NODE_SPEC: &str = "node.json";
 const FORMED: &str = "formed";
 
 /// Why a cluster's directory cannot be used.
@@ -102,7 +103,7 @@ impl ClusterDir {
     }
 
     pub fn node_spec(&self, node: NodeId) -> PathBuf {
-        self.node(node).join("node.json")
+        self.node(node).join(NODE_SPEC)
     }
 
     pub fn node_data(&self, node: NodeId) -> PathBuf {
@@ -182,12 +183,23 @@ impl ClusterDir {
     /// Creates the directory of a node and writes its spec file.
     ///
     /// The file is written again at each start, so it is not synced.
-    pub fn write_node_spec(&self, spec: &NodeSpec) -> Result<(), DirectoryError> {
-        let directory = self.node(spec.node);
-        create_private(&directory).map_err(io_error("create", &directory))?;
-        create_private(&spec.data_dir).map_err(io_error("create", &spec.data_dir))?;
-        let path = self.node_spec(spec.node);
-        let text = sealed(&path, spec)?;
+    pub fn write_node_spec(
+        &self,
+        node: NodeId,
+        spec: &impl serde::Serialize,
+    ) -> Result<(), DirectoryError> {
+        let data = self.node_data(node);
+        create_private(&data).map_err(io_error("create", &data))?;
+        self.write_node_file(node, NODE_SPEC, &sealed(&self.node_spec(node), spec)?)
+    }
+
+    pub fn write_node_file(
+        &self,
+        node: NodeId,
+        name: &str,
+        text: &str,
+    ) -> Result<(), DirectoryError> {
+        let path = self.node(node).join(name);
         let written = create_file(&path).and_then(|mut file| file.write_all(text.as_bytes()));
         written.map_err(io_error("write", &path))
     }

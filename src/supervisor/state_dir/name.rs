@@ -20,6 +20,12 @@ pub struct ClusterName(String);
 pub struct BadName(String);
 
 impl ClusterName {
+    /// A name for a cluster that runs for one command of this process.
+    pub fn unique(command: &str) -> Self {
+        let (pid, random) = (std::process::id(), rand::random::<u16>());
+        Self(format!("{command}-{pid}-{random:04x}"))
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

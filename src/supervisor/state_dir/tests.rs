@@ -27,11 +27,13 @@ fn spec(ephemeral: bool) -> ClusterSpec {
         ports: PortPlan(vec![NodePorts {
             kafka: 1,
             raft: 2,
-            metrics: 3,
+            metrics: Some(3),
             search: None,
+            ..NodePorts::default()
         }]),
         settings: Settings::default(),
         direct: false,
+        engine: crate::model::Engine::Own,
         ephemeral,
     }
 }

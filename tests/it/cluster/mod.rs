@@ -91,7 +91,7 @@ impl Cluster {
 
     /// The status that the node itself reports on its metrics port.
     pub(crate) async fn node_status(&self, node: NodeId) -> Result<NodeStatus, String> {
-        let addr = local(self.life.ports(node).metrics);
+        let addr = local(self.life.ports(node).metrics.unwrap());
         let answer = http::get(addr, "/status", SOON).await;
         let (code, body) = answer.map_err(|error| error.to_string())?;
         assert_eq!(code, 200, "/status of {node}");
@@ -112,7 +112,7 @@ impl Cluster {
 
     /// The address for health, status and metrics.
     pub(crate) fn metrics(&self, node: NodeId) -> SocketAddr {
-        local(self.life.ports(node).metrics)
+        local(self.life.ports(node).metrics.unwrap())
     }
 
     pub(crate) fn search(&self, node: NodeId) -> SocketAddr {

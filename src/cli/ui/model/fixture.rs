@@ -82,6 +82,7 @@ pub fn cluster() -> ClusterStatus {
         faults: Vec::new(),
         leaderless_partitions: Vec::new(),
         direct: false,
+        engine: None,
         ephemeral: false,
         supervisor_pid: 4_000,
         directory: "/d".into(),
@@ -104,8 +105,9 @@ fn view(id: u64) -> NodeView {
         ports: NodePorts {
             kafka: base,
             raft: base + 1,
-            metrics: base + 2,
+            metrics: Some(base + 2),
             search: Some(base + 3),
+            ..NodePorts::default()
         },
         data_dir: "/d".into(),
         log: "/d/node.log".into(),

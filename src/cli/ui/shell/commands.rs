@@ -15,20 +15,16 @@ use crate::cli::outcome::Failure;
 use crate::cli::render::clock::time_of_day;
 use crate::cli::ui::command::DashboardCommand;
 use crate::cli::ui::model::{CommandStatus, LastCommand, Message};
-use crate::model::{NodeId, Settings, defaults};
+use crate::model::NodeId;
 use crate::scenarios::ScenarioError;
 use crate::scenarios::catalogue::Scenario;
 use crate::scenarios::report::Conclusion;
 use crate::scenarios::runner::{CurrentRecorder, RunPlan, RunResult, Target, run as run_to_end};
 use crate::scenarios::workload::{ProgressSnapshot, Recorder};
-use crate::supervisor::{ClusterHandle, ClusterName, ControlError, Fault, Selector};
+use crate::supervisor::{ClusterHandle, ClusterName, ControlError, Fault, Selector, locate};
 
 /// Interval at which a scenario's progress is read.
 const POLL_EVERY: Duration = Duration::from_millis(100);
-/// These values must equal the defaults of `chronik-dev scenario`, because the dashboard shows that
-/// command with `--seed` to repeat a run.
-const MESSAGES: u64 = 1_000;
-const SIZE: usize = 512;
 
 /// Runs a command and reports its result.
 pub async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Message>) {
@@ -105,19 +101,11 @@ pub async fn run_scenario(
 }
 
 fn plan(name: ClusterName, command: &str) -> RunPlan {
-    let seed = u64::from(rand::random::<u32>());
+    let engine = locate(&user_dirs(), &name).map(|spec| spec.engine);
+    let plan = RunPlan::new(Target::Named(name), engine.unwrap_or_default(), user_dirs());
     RunPlan {
-        lasting: defaults::CHAOS_LASTS,
-        target: Target::Named(name),
-        user_dirs: user_dirs(),
-        settings: Settings::default(),
-        messages: MESSAGES,
-        size: SIZE,
-        seed,
-        repeat: format!("{command} --seed {seed}"),
-        // Not measured, because synced writes to the disk would slow down the running cluster.
-        sync_p50: None,
-        keep: None,
+        repeat: format!("{command} --seed {}", plan.seed),
+        ..plan
     }
 }
 

@@ -5,7 +5,7 @@
 //! Nodes get this many requests only while a dashboard is open.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::usage::UsageMeter;
 use crate::cli::ui::model::{Message, StatusSample, answers};
-use crate::client::http::{HttpConnection, HttpError};
+use crate::client::status::{StatusConnection, StatusPort};
 use crate::model::{NodeId, NodeStatus};
 use crate::supervisor::ClusterStatus;
 
@@ -66,7 +66,7 @@ pub async fn run(mut status: StatusReceiver, outbox: Sender<Message>) {
 pub struct PolledNode {
     pub node: NodeId,
     pub pid: Option<u32>,
-    addr: SocketAddr,
+    port: StatusPort,
     answers: bool,
 }
 
@@ -75,7 +75,7 @@ impl PolledNode {
         let node = |node: &crate::supervisor::NodeView| Self {
             node: node.id,
             pid: node.pid,
-            addr: SocketAddr::from((Ipv4Addr::LOCALHOST, node.ports.metrics)),
+            port: status.status_port(node),
             answers: answers(node),
         };
         status.nodes.iter().map(node).collect()
@@ -84,7 +84,7 @@ impl PolledNode {
 
 #[derive(Debug, Default)]
 struct Sampler {
-    open: BTreeMap<NodeId, HttpConnection>,
+    open: BTreeMap<NodeId, StatusConnection>,
     meter: UsageMeter,
     /// When the last sample was due, and when it was taken.
     last: Option<(Instant, Instant)>,
@@ -102,9 +102,9 @@ impl Sampler {
         let mut seen = Vec::new();
         for (node, answer) in asked.iter().zip(answers) {
             // After an error, the next sample opens a new connection.
-            if let Ok((open, status)) = answer {
+            if let Some((open, status)) = answer {
                 self.open.insert(node.node, open);
-                seen.extend(status);
+                seen.push(status);
             }
         }
         // If no running node answers in time, the machine is probably overloaded. The sample is
@@ -136,19 +136,16 @@ impl Sampler {
     }
 }
 
-type StatusResponse = (HttpConnection, Option<NodeStatus>);
-
 async fn request_status(
     node: PolledNode,
-    open: Option<HttpConnection>,
-) -> Result<StatusResponse, HttpError> {
+    open: Option<StatusConnection>,
+) -> Option<(StatusConnection, NodeStatus)> {
     let mut open = match open {
         Some(open) => open,
-        None => HttpConnection::open(node.addr, ANSWER_WITHIN).await?,
+        None => StatusConnection::open(node.port, ANSWER_WITHIN).await?,
     };
-    let (code, body) = open.get("/status", ANSWER_WITHIN).await?;
-    let status = (code == 200).then(|| serde_json::from_slice(&body).ok());
-    Ok((open, status.flatten()))
+    let status = open.get(node.node).await?;
+    Some((open, status))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::sampler::PolledNode;
 use crate::cli::ui::model::ProcessUsage;
 use crate::model::NodeId;
+use crate::scenarios::machine::resident;
 
 /// The kernel reports CPU time in hundredths of a second (`USER_HZ`) on all supported machines.
 const TICK: Duration = Duration::from_millis(10);
@@ -54,14 +55,6 @@ fn busy(stat: &str) -> Option<Duration> {
     let mut times = fields.split_whitespace().skip(UTIME);
     let mut ticks = || times.next()?.parse::<u32>().ok();
     Some(TICK * ticks()?.saturating_add(ticks()?))
-}
-
-fn resident(status: &str) -> Option<u64> {
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kilobytes: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kilobytes.div_ceil(1_024))
 }
 
 fn percent(before: (Instant, Duration), now: (Instant, Duration)) -> Option<u32> {

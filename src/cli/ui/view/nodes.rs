@@ -59,7 +59,7 @@ const COLUMNS: [Column; 16] = [
     column("KAFKA", 5, 7, |_, node| plain(node.ports.kafka.to_string())),
     column("RAFT", 5, 8, |_, node| plain(node.ports.raft.to_string())),
     column("METRICS", 7, 11, |_, node| {
-        plain(node.ports.metrics.to_string())
+        plain(or_dash(node.ports.metrics))
     }),
     column("SEARCH", 6, 12, |_, node| plain(or_dash(node.ports.search))),
     column("LED", 5, 9, |_, node| led(node)),
@@ -109,7 +109,7 @@ fn memory(model: &Model, node: &NodeView) -> (Tone, String) {
 }
 
 fn links(model: &Model, node: &NodeView) -> (Tone, String) {
-    match model.links.get(&node.id) {
+    match model.links.get(&node.id).filter(|(_, all)| *all > 0) {
         Some((linked, all)) if linked < all => (Tone::Doubt, format!("{linked}/{all}")),
         links => plain(or_dash(
             links.map(|(linked, all)| format!("{linked}/{all}")),

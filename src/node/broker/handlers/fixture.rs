@@ -111,8 +111,9 @@ pub fn spec(settings: Settings) -> NodeSpec {
         ports: NodePorts {
             kafka: 9092,
             raft: 9093,
-            metrics: 9094,
+            metrics: Some(9094),
             search: None,
+            ..NodePorts::default()
         },
         peers: vec![peer(2, 9192), peer(3, 9292)],
         data_dir: "/nowhere".into(),

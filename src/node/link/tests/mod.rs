@@ -74,8 +74,9 @@ impl Plan {
             ports: NodePorts {
                 kafka: 1,
                 raft: self.ports[&node].port,
-                metrics: 2,
+                metrics: Some(2),
                 search: None,
+                ..NodePorts::default()
             },
             peers: peers
                 .map(|(id, reservation)| Peer {

@@ -22,6 +22,7 @@ pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 pub fn header(minimum: MinimumEvidence) -> Header {
     Header {
+        engine: None,
         version: VERSION,
         scenario: String::from("story"),
         seed: 1,

@@ -57,6 +57,7 @@ fn badge(conclusion: Conclusion) -> Markup {
         Conclusion::Pass => "✓",
         Conclusion::Fail => "✗",
         Conclusion::Unknown => "?",
+        Conclusion::ExpectedLoss => "!",
         Conclusion::Interrupted => "■",
     };
     html! {
@@ -358,6 +359,7 @@ fn sign(result: InvariantResult) -> (&'static str, &'static str) {
         InvariantResult::Passed => ("pass", "✓"),
         InvariantResult::Failed => ("fail", "✗"),
         InvariantResult::Unknown => ("unknown", "?"),
+        InvariantResult::ExpectedLoss => ("unknown", "!"),
         InvariantResult::NotApplicable => ("absent", "–"),
     }
 }

@@ -26,12 +26,13 @@ impl Cluster {
             plan.push(NodePorts {
                 kafka: 0,
                 raft,
-                metrics: 0,
+                metrics: Some(0),
                 search: None,
+                ..NodePorts::default()
             });
             nodes.push(listener);
         }
-        let relays = Relays::start(&PortPlan(plan)).unwrap();
+        let relays = Relays::start(&PortPlan(plan), &crate::model::Engine::Own).unwrap();
         Self { relays, nodes }
     }
 

@@ -38,7 +38,7 @@ impl Stage {
         let upstream = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (relay, control) = {
             let address = upstream.local_addr().unwrap();
-            Relay::start(ONE, TWO, address, &Handle::current()).unwrap()
+            Relay::start(([127, 0, 0, 1], 0).into(), address, &Handle::current()).unwrap()
         };
         Self {
             relay,

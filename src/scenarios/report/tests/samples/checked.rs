@@ -43,7 +43,9 @@ fn check(verdict: Verdict) -> CheckReport {
     let reasons = match verdict {
         Verdict::Passed => Vec::new(),
         Verdict::Failed => vec![format!("acked is durable: {}", violation().what)],
-        Verdict::Unknown => vec![String::from("order: node-3's copy was not read: time-out")],
+        Verdict::Unknown | Verdict::ExpectedLoss => {
+            vec![String::from("order: node-3's copy was not read: time-out")]
+        }
     };
     let counts = Counts {
         acked: Some(14_640),

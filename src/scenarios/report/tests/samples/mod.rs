@@ -102,6 +102,7 @@ impl SampleRun {
     fn header(self) -> Header {
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         Header {
+            engine: None,
             version: VERSION,
             scenario: self.scenario.to_owned(),
             seed: 42,

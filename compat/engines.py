@@ -1,0 +1,71 @@
+"""Runs the launcher and the scenarios with Apache Kafka as the engine."""
+
+import json
+import os
+import signal
+import subprocess
+import time
+from functools import partial
+from pathlib import Path
+
+from cluster import Cluster
+from registries import INSTALLED, maven
+
+OLD, NEW = "3.9.1", "4.1.1"
+SCENARIOS = (
+    "clean-startup topic-replication node-failure-recovery leader-failover graceful-shutdown "
+    "metadata-persistence network-partition"
+).split()
+QUICK = f"{NEW} network-partition"
+
+
+def engine(version):
+    folder = INSTALLED / f"apache-kafka-{version}"
+    maven("kafka_2.13", "kafka-tools")(folder, version)
+    return ["--engine", "kafka", "--engine-home", folder / "jars"]
+
+
+def verdict(binary, expected, *words):
+    result = subprocess.run([binary, "scenario", *words, "--json"], capture_output=True, text=True, timeout=900)
+    envelope = json.loads(result.stdout)
+    assert envelope["data"] and envelope["data"]["verdict"] == expected, envelope["error"]
+
+
+def scenario(binary, version, *words, expected="pass"):
+    verdict(binary, expected, *words, *engine(version))
+
+
+def runs(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rsplit(") ")[1][0] != "Z"
+    except OSError:
+        return False
+
+
+def commands(binary):
+    """Uses a running cluster as a user does, and at last kills its supervisor."""
+    with Cluster(binary, options=engine(NEW)) as kafka:
+        kafka.run("topic", "create", "orders")
+        kafka.run("produce", "orders", "--count", "100")
+        for fault, undo in (("pause", "resume"), ("stop", "start")):
+            done = kafka.run(fault, "leader")
+            assert done["new_leader"] not in (None, done["old_leader"]), done
+            kafka.run(undo, "all")
+        file = Path(kafka.folder.name) / "remote.toml"
+        file.write_text("".join(f'{it} = "{binary} {it} {{id}} --cluster {kafka.name}"\n' for it in ("kill", "start")))
+        verdict(binary, "pass", "leader-failover", "--bootstrap", kafka.bootstrap, "--fault-commands", file)
+        status = kafka.run("status")
+        assert all(node["load"]["partitions"] >= 3 for node in status["nodes"]), status
+        os.kill(status["supervisor_pid"], signal.SIGKILL)
+        deadline = time.monotonic() + 1
+        while any(runs(node["pid"]) for node in status["nodes"]):
+            assert time.monotonic() < deadline, "a JVM outlives its supervisor"
+            time.sleep(0.01)
+
+
+def cases(binary):
+    for name in SCENARIOS:
+        yield f"{NEW} {name}", partial(scenario, binary, NEW, name)
+    yield f"{NEW} acks=1", partial(scenario, binary, NEW, "network-partition", "--acks", "1", expected="expected-loss")
+    yield f"{NEW} commands", partial(commands, binary)
+    yield f"{OLD} network-partition", partial(scenario, binary, OLD, "network-partition")

@@ -1,0 +1,103 @@
+//! The engine of a cluster: the program that its nodes run.
+
+mod file;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::defaults::{PROGRESS_WITHIN, STOP_GRACE};
+use super::template::LineError;
+
+pub use file::{EngineFile, HomeLookup, LeaderSource, PeerProtocol, ProgramLookup};
+
+/// The engine files inside the binary, by name.
+pub const BUILT_IN: [(&str, &str); 2] = [
+    ("kafka", include_str!("kafka.toml")),
+    ("chronik-server", include_str!("chronik-server.toml")),
+];
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Engine {
+    /// `chronik-dev node`.
+    #[default]
+    Own,
+    External(Arc<ExternalEngine>),
+}
+
+/// Another broker, described by an engine file.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "EngineSource", into = "EngineSource")]
+pub struct ExternalEngine {
+    pub source: EngineSource,
+    pub file: EngineFile,
+}
+
+/// What a cluster stores of its engine, so that it starts again without any option.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EngineSource {
+    /// The text of the engine file.
+    pub text: String,
+    /// The value of `{bin}`, an absolute path.
+    pub bin: Option<PathBuf>,
+    /// The value of `{home}`, an absolute path.
+    pub home: Option<PathBuf>,
+}
+
+impl TryFrom<EngineSource> for ExternalEngine {
+    type Error = LineError;
+
+    fn try_from(source: EngineSource) -> Result<Self, LineError> {
+        let file = EngineFile::parse(&source.text)?;
+        Ok(Self { source, file })
+    }
+}
+
+impl From<ExternalEngine> for EngineSource {
+    fn from(engine: ExternalEngine) -> Self {
+        engine.source
+    }
+}
+
+impl Engine {
+    pub const OWN_NAME: &'static str = "chronik";
+
+    /// `None` for our own node.
+    pub fn file(&self) -> Option<&EngineFile> {
+        match self {
+            Self::Own => None,
+            Self::External(engine) => Some(&engine.file),
+        }
+    }
+
+    pub fn is_own(&self) -> bool {
+        matches!(self, Self::Own)
+    }
+
+    pub fn name(&self) -> &str {
+        self.file().map_or(Self::OWN_NAME, |file| &file.name)
+    }
+
+    /// Time from the signal of `stop` to SIGKILL.
+    pub fn stop_grace(&self) -> Duration {
+        self.file().map_or(STOP_GRACE, |file| file.limits.stop)
+    }
+
+    /// The cluster must make progress within this time whenever a quorum can communicate.
+    pub fn progress_within(&self) -> Duration {
+        self.file()
+            .map_or(PROGRESS_WITHIN, |file| file.limits.progress)
+    }
+
+    /// Why the links between the nodes cannot pass through relays; `None` if they can.
+    pub fn why_no_relays(&self) -> Option<&'static str> {
+        if self.file()?.links.is_none() {
+            return Some("the engine has no relays, because its file has no [links]");
+        }
+        // Other systems have only one loopback address.
+        (!cfg!(target_os = "linux")).then_some("the engine has relays on Linux only")
+    }
+}

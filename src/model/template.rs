@@ -1,0 +1,100 @@
+//! TOML files that users write: texts with placeholders such as `{id}`, durations, and errors that
+//! name the line.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use regex::{Captures, Regex};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
+use toml::Spanned;
+
+use super::parse_duration;
+
+/// `{name}` is a placeholder. `{{name}}` stands for the text `{name}`, and a shell's `${name}` stays
+/// as it is.
+static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"\$\{[a-z_]+\}|\{(?<text>\{[a-z_]+\})\}|\{(?<name>[a-z_]+)\}";
+    Regex::new(pattern).expect("the pattern is valid")
+});
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {message}")]
+pub struct LineError {
+    pub line: usize,
+    pub message: String,
+}
+
+impl LineError {
+    /// An error at a byte offset of the text of a file.
+    pub fn at(file: &str, offset: usize, message: impl Into<String>) -> Self {
+        let before = file.get(..offset).unwrap_or(file);
+        Self {
+            line: before.matches('\n').count() + 1,
+            message: message.into(),
+        }
+    }
+}
+
+pub fn parse_toml<T: DeserializeOwned>(file: &str) -> Result<T, LineError> {
+    toml::from_str(file).map_err(|error| {
+        let offset = error.span().map_or(0, |span| span.start);
+        LineError::at(file, offset, error.message())
+    })
+}
+
+/// Deserializes a time limit such as `"30s"`.
+pub fn time_limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+    let limit = parse_duration(&String::deserialize(deserializer)?).map_err(D::Error::custom)?;
+    if limit.is_zero() || limit > Duration::from_mins(5) {
+        return Err(D::Error::custom(
+            "a time limit must be above 0 and at most 5m",
+        ));
+    }
+    Ok(limit)
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(transparent)]
+pub struct Template(Spanned<String>);
+
+impl Template {
+    pub fn placeholders(&self) -> impl Iterator<Item = &str> {
+        let found = PLACEHOLDER.captures_iter(self.0.get_ref());
+        found.filter_map(|found| Some(found.name("name")?.as_str()))
+    }
+
+    /// Fails at the first placeholder that is not `known`. `file` is the text that was parsed.
+    pub fn check(&self, file: &str, known: &[&str]) -> Result<(), LineError> {
+        let Some(name) = self.placeholders().find(|name| !known.contains(name)) else {
+            return Ok(());
+        };
+        let start = self.0.span().start;
+        let within = file[self.0.span()].find(&format!("{{{name}}}"));
+        let message = format!(
+            "unknown placeholder {{{name}}}; known are {}",
+            known.join(", ")
+        );
+        Err(LineError::at(file, start + within.unwrap_or(0), message))
+    }
+
+    pub fn fill(&self, value: impl Fn(&str) -> String) -> String {
+        let replace = |found: &Captures| match (found.name("name"), found.name("text")) {
+            (Some(name), _) => value(name.as_str()),
+            (None, Some(text)) => text.as_str().to_owned(),
+            (None, None) => found[0].to_owned(),
+        };
+        PLACEHOLDER.replace_all(self.0.get_ref(), replace).into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_placeholders_are_replaced() {
+        let template = Template(Spanned::new(0..0, "{id} {{id}} ${id} {A-b}".into()));
+        assert_eq!(template.fill(|_| "{id}7".into()), "{id}7 {id} ${id} {A-b}");
+    }
+}

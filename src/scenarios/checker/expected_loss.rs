@@ -1,0 +1,149 @@
+//! The verdict for settings with which a fault may lose acked records, such as `acks=1`.
+//!
+//! The offsets of lost records are used again, which violates several invariants. So the history is
+//! checked as if the lost records had not been acked. Any other violation still counts, for example
+//! the loss of a record that a consumer had read.
+
+use std::collections::HashSet;
+
+use super::facts::{HistoryIndex, PresenceOnReplicas};
+use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
+use crate::scenarios::Invariant;
+use crate::scenarios::history::{History, Phase, ProduceOutcome};
+
+/// `None` if no record was lost, or none may be. `strict` has the counts of the unchanged history.
+pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
+    let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
+    let lost = strict
+        .lost
+        .filter(|lost| *lost > 0 && !history.faults.is_empty())?;
+    let mut report = check_strictly(&without_lost_acks(history));
+    report.counts = Counts {
+        reordered: report.counts.reordered,
+        ..strict
+    };
+    let reason = format!("{lost} acked records were lost, which is allowed: {why}");
+    for it in &mut report.invariants {
+        if it.invariant == Invariant::AckedIsDurable && it.result == InvariantResult::Passed {
+            it.result = InvariantResult::ExpectedLoss;
+            it.remarks.insert(0, reason.clone());
+        }
+    }
+    // A loss needs no further evidence.
+    if report.verdict != Verdict::Failed {
+        report.verdict = Verdict::ExpectedLoss;
+        report.reasons.insert(0, reason);
+    }
+    Some(report)
+}
+
+/// Makes the result of each lost batch unknown, unless it was sent after all faults were healed.
+fn without_lost_acks(history: &History) -> History {
+    let facts = HistoryIndex::new(history);
+    let lost = facts
+        .acked
+        .iter()
+        .filter(|it| it.presence == PresenceOnReplicas::Missing);
+    let lost: HashSet<_> = lost.map(|it| facts.contents.values.id(it.index)).collect();
+    let after = history
+        .phases
+        .iter()
+        .rfind(|mark| mark.phase == Phase::After);
+    let mut changed = history.clone();
+    for attempt in &mut changed.attempts {
+        let is_early = after.is_none_or(|after| attempt.sent < after.at);
+        if is_early && attempt.acked().is_some() && lost.contains(&attempt.values.0) {
+            let why = String::from("acked, and lost in a fault");
+            attempt.outcome = ProduceOutcome::Unknown { code: None, why };
+        }
+    }
+    changed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenarios::checker::check_history;
+    use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, NODES};
+    use crate::scenarios::history::{
+        EnginePromises, Event, FaultBegan, FaultId, FaultKind, InapplicableInvariant, Micros,
+        PhaseMark,
+    };
+
+    /// Value 2 is acked and lost, and value 3 gets its offset.
+    fn losing() -> HistoryBuilder {
+        HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 1)
+    }
+
+    fn killed(history: HistoryBuilder) -> HistoryBuilder {
+        history.event(Event::FaultBegan(FaultBegan {
+            at: Micros(25),
+            fault: FaultId(1),
+            kind: FaultKind::Kill,
+            nodes: NODES[..1].to_vec(),
+            edges: Vec::new(),
+        }))
+    }
+
+    fn checked(history: HistoryBuilder, engine: EnginePromises) -> CheckReport {
+        let mut history = history.copies(&[1, 3]).finish();
+        history.healed = Some(Micros(0));
+        history.header.engine = Some(engine);
+        check_history(&history)
+    }
+
+    fn may_lose() -> EnginePromises {
+        EnginePromises {
+            allowed_loss: Some("acks=1".into()),
+            ..EnginePromises::default()
+        }
+    }
+
+    #[test]
+    fn an_allowed_loss_is_counted_and_is_no_pass() {
+        let report = checked(killed(losing()), may_lose());
+        assert_eq!(
+            (report.verdict, report.counts.lost),
+            (Verdict::ExpectedLoss, Some(1)),
+            "{:?}",
+            report.reasons
+        );
+    }
+
+    #[test]
+    fn any_other_loss_fails() {
+        let healed = Event::Phase(PhaseMark {
+            at: Micros(15),
+            phase: Phase::After,
+            quorum: true,
+        });
+        for (history, engine) in [
+            (killed(losing()), EnginePromises::default()),
+            (losing(), may_lose()),
+            (killed(losing()).event(healed), may_lose()),
+            (killed(losing()).read(1, 24, &[(1, 2)]), may_lose()),
+        ] {
+            assert_eq!(checked(history, engine).verdict, Verdict::Failed);
+        }
+    }
+
+    #[test]
+    fn an_invariant_that_the_engine_does_not_promise_is_not_checked() {
+        let invariant = Invariant::AckedIsDurable;
+        let excepted = vec![InapplicableInvariant {
+            invariant,
+            why: String::new(),
+        }];
+        let report = checked(
+            losing(),
+            EnginePromises {
+                excepted,
+                allowed_loss: None,
+            },
+        );
+        assert_eq!(
+            report.invariant(invariant).result,
+            InvariantResult::NotApplicable
+        );
+    }
+}

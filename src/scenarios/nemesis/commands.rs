@@ -1,0 +1,245 @@
+//! Injects faults into a cluster on other machines, with the shell commands of `--fault-commands`.
+//!
+//! A fault is proven when a connection from before the command gets no answer. A new connection
+//! would prove nothing, because Kubernetes replaces a killed pod by itself.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use futures::future::join_all;
+use serde::Deserialize;
+use tokio::time::timeout;
+
+use crate::client::CallError;
+use crate::client::admin::{self, Admin};
+use crate::model::defaults::FAULT_COMMAND_TIMEOUT;
+use crate::model::template::{LineError, Template, parse_toml, time_limit};
+use crate::model::{NodeId, show_duration};
+use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::history::FaultKind;
+use crate::scenarios::machine::unnamed_file;
+use crate::scenarios::workload::Brokers;
+use crate::supervisor::{ExitWatcher, escape, shell_command};
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// An error shows this many bytes of a command's stderr.
+const SHOWN: usize = 1024;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CommandFile {
+    kill: Option<Template>,
+    stop: Option<Template>,
+    start: Option<Template>,
+    pause: Option<Template>,
+    resume: Option<Template>,
+    /// The limit for each command, and then again for its effect.
+    #[serde(default = "default_timeout", deserialize_with = "time_limit")]
+    timeout: Duration,
+}
+
+fn default_timeout() -> Duration {
+    FAULT_COMMAND_TIMEOUT
+}
+
+pub struct FaultCommands {
+    file: CommandFile,
+    temp: PathBuf,
+    show: Box<dyn Fn(&str) + Send + Sync>,
+}
+
+impl fmt::Debug for FaultCommands {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.file.fmt(f)
+    }
+}
+
+impl FaultCommands {
+    /// `show` gets each command before it runs. `temp` is a directory for the commands' output.
+    pub fn parse(
+        text: &str,
+        temp: PathBuf,
+        show: impl Fn(&str) + Send + Sync + 'static,
+    ) -> Result<Self, LineError> {
+        let file: CommandFile = parse_toml(text)?;
+        let all = [
+            &file.kill,
+            &file.stop,
+            &file.start,
+            &file.pause,
+            &file.resume,
+        ];
+        for command in all.into_iter().flatten() {
+            command.check(text, &["id", "host", "port"])?;
+        }
+        let show = Box::new(show);
+        Ok(Self { file, temp, show })
+    }
+
+    /// Why a fault cannot be injected and undone.
+    pub fn lacks(&self, kind: FaultKind) -> Option<&'static str> {
+        self.pair(kind).err()
+    }
+
+    /// The command of a fault, and its undo.
+    fn pair(&self, kind: FaultKind) -> Result<(&Template, &Template), &'static str> {
+        let file = &self.file;
+        let (fault, undo, why) = match kind {
+            FaultKind::Kill => (
+                &file.kill,
+                &file.start,
+                "it needs the commands kill and start",
+            ),
+            FaultKind::Stop => (
+                &file.stop,
+                &file.start,
+                "it needs the commands stop and start",
+            ),
+            FaultKind::Pause => (
+                &file.pause,
+                &file.resume,
+                "it needs the commands pause and resume",
+            ),
+            _ => return Err("it cuts links, which needs a cluster of chronik-dev"),
+        };
+        fault.as_ref().zip(undo.as_ref()).ok_or(why)
+    }
+
+    async fn run(&self, command: &str) -> Result<(), ScenarioError> {
+        (self.show)(command);
+        self.execute(command)
+            .await
+            .map_err(|error| failed(command, &error))
+    }
+
+    /// stderr is a file, because a broker that the command starts would keep a pipe open.
+    async fn execute(&self, command: &str) -> io::Result<()> {
+        let (stderr, limit) = (unnamed_file(&self.temp)?, self.file.timeout);
+        let how = match timeout(limit, shell_command(command, stderr.try_clone()?)).await {
+            Ok(Ok(status)) if status.success() => return Ok(()),
+            Ok(status) => status?.to_string(),
+            Err(_elapsed) => format!("it did not end within {}", show_duration(limit)),
+        };
+        let mut printed = [0; SHOWN];
+        let length = stderr.read_at(&mut printed, 0)?;
+        Err(io::Error::other(
+            match String::from_utf8_lossy(&printed[..length]).trim() {
+                "" => how,
+                printed => format!("{how}; {}", escape(printed)),
+            },
+        ))
+    }
+}
+
+fn failed(command: &str, error: &impl ToString) -> ScenarioError {
+    ScenarioError::Command {
+        command: command.to_owned(),
+        why: error.to_string(),
+    }
+}
+
+/// The nodes of one run, with the undo commands that are still due.
+#[derive(Debug, Clone)]
+pub struct RemoteNodes {
+    commands: Arc<FaultCommands>,
+    brokers: Brokers,
+    /// These run the undo commands if this process is killed.
+    watchers: Arc<tokio::sync::Mutex<BTreeMap<NodeId, ExitWatcher>>>,
+}
+
+impl RemoteNodes {
+    pub fn new(commands: Arc<FaultCommands>, brokers: Brokers) -> Self {
+        Self {
+            commands,
+            brokers,
+            watchers: Arc::default(),
+        }
+    }
+
+    /// Opens the connections with which [`Self::inject`] proves a fault.
+    pub async fn connect(&self, nodes: &[NodeId]) -> Result<Vec<(NodeId, Admin)>, CallError> {
+        let mut connections = Vec::new();
+        for node in nodes {
+            let admin = Admin::connect(self.brokers[node], ANSWER_WITHIN).await?;
+            admin.metadata(Some(&[])).await?;
+            connections.push((*node, admin));
+        }
+        Ok(connections)
+    }
+
+    /// Runs the command of a fault for all nodes at once, and returns the proof.
+    pub async fn inject(
+        &self,
+        kind: FaultKind,
+        nodes: &[(NodeId, Admin)],
+    ) -> Result<String, ScenarioError> {
+        let proofs = nodes
+            .iter()
+            .map(|(node, admin)| self.inject_one(kind, *node, admin));
+        let proofs: Result<Vec<_>, _> = join_all(proofs).await.into_iter().collect();
+        Ok(proofs?.join("; "))
+    }
+
+    async fn inject_one(
+        &self,
+        kind: FaultKind,
+        node: NodeId,
+        admin: &Admin,
+    ) -> Result<String, ScenarioError> {
+        let ([command, undo], limit) = (self.filled(kind, node)?, self.commands.file.timeout);
+        let watcher = ExitWatcher::running(&undo, limit).map_err(|error| failed(&undo, &error))?;
+        self.watchers.lock().await.insert(node, watcher);
+        self.commands.run(&command).await?;
+        let proof = until("it has an effect", limit, async || {
+            match admin.metadata(Some(&[])).await {
+                Ok(_) => Err(format!("{node} still answers")),
+                Err(error) => Ok(format!("{node} does not answer: {error}")),
+            }
+        });
+        proof.await.map_err(|error| failed(&command, &error))
+    }
+
+    /// Runs the undo for all nodes at once, even if it fails for some, and waits until they answer.
+    pub async fn undo(&self, kind: FaultKind, nodes: &[NodeId]) -> Result<(), ScenarioError> {
+        let undone = nodes.iter().map(|node| self.undo_one(kind, *node));
+        join_all(undone).await.into_iter().collect()
+    }
+
+    async fn undo_one(&self, kind: FaultKind, node: NodeId) -> Result<(), ScenarioError> {
+        let [_, undo] = self.filled(kind, node)?;
+        // An interrupted call may have run the command already, and a second one could start a
+        // second broker.
+        if self.watchers.lock().await.contains_key(&node) {
+            self.commands.run(&undo).await?;
+        }
+        let watcher = self.watchers.lock().await.remove(&node);
+        if let Some(watcher) = watcher {
+            watcher.cancel().await;
+        }
+        until(
+            "the broker answers again",
+            self.commands.file.timeout,
+            async || {
+                let view = admin::metadata(self.brokers[&node], Some(&[]), ANSWER_WITHIN).await;
+                view.map(drop).map_err(|error| format!("{node}: {error}"))
+            },
+        )
+        .await
+    }
+
+    /// The command of a fault and its undo, for one node.
+    fn filled(&self, kind: FaultKind, node: NodeId) -> Result<[String; 2], ScenarioError> {
+        let pair = self.commands.pair(kind);
+        let (fault, undo) = pair.map_err(|why| ScenarioError::Unsupported(why.to_owned()))?;
+        let value = |name: &str| match name {
+            "host" => self.brokers[&node].ip().to_string(),
+            "port" => self.brokers[&node].port().to_string(),
+            _ => node.0.to_string(),
+        };
+        Ok([fault.fill(value), undo.fill(value)])
+    }
+}

@@ -1,0 +1,121 @@
+//! Fills in the templates of an engine file for one node.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use serde::{Deserialize, Serialize};
+
+use crate::model::engine::ExternalEngine;
+use crate::model::template::Template;
+use crate::model::{ClusterSpec, NodeId, Service, Settings};
+use crate::supervisor::network::relay_ip;
+use crate::supervisor::state_dir::ClusterDir;
+
+/// The spec file of a node of another engine: what `chronik-dev exec-engine` runs.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct EngineCommand {
+    pub parent_pid: u32,
+    pub directory: PathBuf,
+    /// Runs before `command`. Empty if the storage needs no formatting.
+    pub format: Vec<String>,
+    pub command: Vec<String>,
+    pub env: BTreeMap<String, String>,
+}
+
+pub struct NodeTemplates<'a> {
+    pub engine: &'a ExternalEngine,
+    pub spec: &'a ClusterSpec,
+    pub dir: &'a ClusterDir,
+    pub node: NodeId,
+}
+
+impl NodeTemplates<'_> {
+    /// The name and the text of each file.
+    pub fn files(&self) -> impl Iterator<Item = (&str, String)> {
+        let files = self.engine.file.files.iter();
+        files.map(|(name, text)| (name.get_ref().as_str(), self.fill(text, self.node)))
+    }
+
+    pub fn command(&self) -> EngineCommand {
+        let (file, directory) = (&self.engine.file, self.dir.node(self.node));
+        let fill = |template| self.fill(template, self.node);
+        let format = file.format.iter();
+        let format = format.filter(|step| !directory.join(fill(&step.unless)).exists());
+        // A name with `{id}` gives one variable for each node. Any other name keeps the last value,
+        // which is that of this node.
+        let env = self.spec.node_ids().chain([self.node]).flat_map(|node| {
+            let env = file.env.iter();
+            env.map(move |(name, value)| (self.fill(name, node), self.fill(value, node)))
+        });
+        EngineCommand {
+            parent_pid: std::process::id(),
+            format: format.flat_map(|step| &step.command).map(fill).collect(),
+            command: file.command.iter().map(fill).collect(),
+            env: env.collect(),
+            directory,
+        }
+    }
+
+    fn fill(&self, template: &Template, of: NodeId) -> String {
+        template.fill(|name| match self.engine.file.lists.get(name) {
+            Some(list) => self.list(&list.separator, |peer| {
+                list.each.fill(|name| self.value(name, peer))
+            }),
+            None => self.value(name, of),
+        })
+    }
+
+    fn list(&self, separator: &str, each: impl Fn(NodeId) -> String) -> String {
+        let entries: Vec<String> = self.spec.node_ids().map(each).collect();
+        entries.join(separator)
+    }
+
+    /// The value of a placeholder for the node `of`, as `self.node` sees it.
+    fn value(&self, name: &str, of: NodeId) -> String {
+        let (spec, source) = (self.spec, &self.engine.source);
+        let path = |path: &Path| path.display().to_string();
+        let replicas = Settings::default().replication_factor(spec.nodes());
+        match name {
+            "id" => of.0.to_string(),
+            "address" => self.address(of).to_string(),
+            "dir" => path(&self.dir.node(of)),
+            "data" => path(&self.dir.node_data(of)),
+            "nodes" => spec.nodes().to_string(),
+            "replicas" => replicas.to_string(),
+            "min_insync" => Settings::default()
+                .min_insync_replicas(replicas)
+                .to_string(),
+            "cluster_id" => BASE64_URL_SAFE_NO_PAD.encode(spec.id.0),
+            "hostname" => path(nix::unistd::gethostname().unwrap_or_default().as_ref()),
+            "settings" => {
+                let settings = spec.settings.iter();
+                settings
+                    .flat_map(|(key, value)| [key, "=", value, "\n"])
+                    .collect()
+            }
+            "memory" => self.engine.file.memory.clone().unwrap_or_default(),
+            "bin" => source.bin.as_deref().map(path).unwrap_or_default(),
+            "home" => source.home.as_deref().map(path).unwrap_or_default(),
+            "peers" => self.list(",", |peer| {
+                let (address, port) = (self.address(peer), spec.ports.of(peer).raft);
+                format!("{}@{address}:{port}", peer.0)
+            }),
+            port => {
+                let service = Service::ALL.into_iter().find(|it| it.name() == port);
+                let port = service.and_then(|service| spec.ports.of(of).of(service));
+                port.expect("the plan has each port that the file uses")
+                    .to_string()
+            }
+        }
+    }
+
+    fn address(&self, to: NodeId) -> Ipv4Addr {
+        if self.spec.direct || to == self.node {
+            return Ipv4Addr::LOCALHOST;
+        }
+        relay_ip(self.node, to)
+    }
+}

@@ -1,0 +1,104 @@
+//! Polls a node of another engine for its readiness and its role, because it sends no reports.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::client::admin::{Admin, ClusterView};
+use crate::client::{CallError, http};
+use crate::model::engine::{ExternalEngine, LeaderSource};
+use crate::model::{NodeId, NodePorts};
+use crate::supervisor::actor::{Event, NodeEvent};
+use crate::supervisor::control::probe::loopback;
+use crate::supervisor::process::task::NodeProcessId;
+
+const POLL_EVERY: Duration = Duration::from_millis(100);
+/// A JVM that has just started needs more than a second for its first answers.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PolledState {
+    /// The brokers in the node's Metadata; `None` without a response.
+    pub brokers: Option<Vec<NodeId>>,
+    /// The metadata leader and its term, which is 0 if the engine does not show it.
+    pub leader: Option<(NodeId, u64)>,
+    /// What the node waits for; `None` if it is ready.
+    pub not_ready: Option<String>,
+}
+
+pub struct NodePoller {
+    pub engine: Arc<ExternalEngine>,
+    pub process: NodeProcessId,
+    pub ports: NodePorts,
+    pub nodes: usize,
+}
+
+impl NodePoller {
+    /// Sends an event for each change, until the task is aborted.
+    pub async fn run(self, events: mpsc::Sender<Event>) {
+        let mut polls = interval(POLL_EVERY);
+        polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut broker, mut controller, mut last) = (None, None, None);
+        loop {
+            polls.tick().await;
+            let view = self.metadata(&mut broker).await.ok();
+            let leader = match self.engine.file.ready.leader {
+                LeaderSource::Metadata => view.as_ref().and_then(|it| Some((it.controller?, 0))),
+                LeaderSource::DescribeQuorum => self.quorum(&mut controller).await.ok().flatten(),
+            };
+            let state = PolledState {
+                not_ready: self.waits_for(view.as_ref()).await,
+                brokers: view.map(|view| view.brokers.iter().map(|it| it.id).collect()),
+                leader: leader.filter(|(id, _)| (1..=self.nodes as u64).contains(&id.0)),
+            };
+            if last.replace(state.clone()).as_ref() != Some(&state) {
+                // This fails only if the supervisor has ended.
+                drop(
+                    events
+                        .send(Event::Node(self.process, NodeEvent::Polled(state)))
+                        .await,
+                );
+            }
+        }
+    }
+
+    async fn metadata(&self, open: &mut Option<Admin>) -> Result<ClusterView, CallError> {
+        let admin = reuse(open.take(), self.ports.kafka).await?;
+        let view = admin.metadata(Some(&[])).await?;
+        *open = Some(admin);
+        Ok(view)
+    }
+
+    /// Asks the controller itself. A broker would forward the request, and wait for half a minute if
+    /// the leader is paused.
+    async fn quorum(&self, open: &mut Option<Admin>) -> Result<Option<(NodeId, u64)>, CallError> {
+        let admin = reuse(open.take(), self.ports.raft).await?;
+        let leader = admin.quorum_leader().await?;
+        *open = Some(admin);
+        Ok(leader)
+    }
+
+    async fn waits_for(&self, view: Option<&ClusterView>) -> Option<String> {
+        let Some(view) = view else {
+            return Some(format!("a Metadata response on port {}", self.ports.kafka));
+        };
+        if view.addr(self.process.node).is_none() {
+            return Some(String::from("its own id among the brokers in its Metadata"));
+        }
+        let check = self.engine.file.ready.http.as_ref()?;
+        let address = loopback(self.ports.of(*check.port.get_ref())?);
+        match http::get(address, &check.path, ANSWER_WITHIN).await {
+            Ok((200, _)) => None,
+            _ => Some(format!("http://{address}{} to return 200", check.path)),
+        }
+    }
+}
+
+async fn reuse(open: Option<Admin>, port: u16) -> Result<Admin, CallError> {
+    match open {
+        Some(admin) => Ok(admin),
+        None => Ok(Admin::connect(loopback(port), ANSWER_WITHIN).await?),
+    }
+}

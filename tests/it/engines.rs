@@ -1,0 +1,198 @@
+//! Other engines, with shell scripts as their programs. `compat/run engines` tests Apache Kafka.
+
+use std::collections::BTreeSet;
+use std::net::TcpListener;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+use crate::user::{User, gone_within, pids};
+use crate::wait::until;
+
+/// Accepts only the command line of chronik-server, and keeps what it was given.
+const SERVER: &str = r#"#!/bin/sh
+test "$# $1 $2" = "3 start --config" || exit 2
+cp "$3" given.toml && env > env.new && mv env.new env && exec sleep 120
+"#;
+
+/// Each node starts a second process, and counts how often it was formatted.
+const FORKING: &str = r#"
+name = "forking"
+command = ["sh", "-c", "sleep 120 & echo $! > child.new; mv child.new child; wait"]
+format = { unless = "{data}/formatted", command = ["sh", "-c", "echo {peers} >> data/formatted"] }
+"#;
+
+async fn written(user: &User, node: usize, name: &str) -> String {
+    let path = user.cluster().join(format!("node-{node}/{name}"));
+    until(name, async || {
+        std::fs::read_to_string(&path).map_err(|error| error.to_string())
+    })
+    .await
+}
+
+fn fails(user: &User, words: &[&str], exit: i32, message: &str) {
+    let (code, envelope) = user.json(words);
+    assert!(
+        code == exit && envelope["error"].to_string().contains(message),
+        "{code}: {envelope}"
+    );
+}
+
+#[tokio::test]
+async fn chronik_server_gets_its_files_ports_and_environment() {
+    let user = User::new();
+    let program = user.file("server", SERVER);
+    let engine = [
+        "--engine",
+        "chronik-server",
+        "--engine-bin",
+        &program,
+        "--wait",
+        "none",
+    ];
+    let taken = TcpListener::bind("127.0.0.1:13002").unwrap();
+    fails(
+        &user,
+        &[&["up", "-d"], &engine[..]].concat(),
+        5,
+        "port 13002 (metrics of node-2) is taken",
+    );
+    drop(taken);
+
+    let status = user.up(&engine);
+    let ports = |node: usize| &status["nodes"][node - 1]["ports"];
+    let addresses = |node| {
+        let address = |service: &str| format!("127.0.0.1:{}", ports(node)[service]);
+        json!({ "kafka": address("kafka"), "wal": address("replication"), "raft": address("raft") })
+    };
+    let peers = [1, 2, 3].map(|node| {
+        let mut peer = addresses(node);
+        peer["id"] = json!(node);
+        peer
+    });
+    let mut all = BTreeSet::new();
+    for node in 1..=3 {
+        let env = written(&user, node, "env").await;
+        let has = |suffix: &str, of| {
+            env.contains(&format!(
+                "CHRONIK_UNIFIED_API_PORT{suffix}={}\n",
+                ports(of)["search"]
+            ))
+        };
+        assert!(has("", node) && (1..=3).all(|peer| has(&format!("_NODE_{peer}"), peer)));
+        let given: Value = toml::from_str(&written(&user, node, "given.toml").await).unwrap();
+        let expected = json!({
+            "enabled": true, "node_id": node, "data_dir": status["nodes"][node - 1]["data_dir"],
+            "replication_factor": 3, "min_insync_replicas": 2,
+            "peers": peers, "bind": addresses(node), "advertise": addresses(node),
+        });
+        assert_eq!(given, expected);
+        assert_eq!(ports(node)["metrics"], 13_000 + node);
+        assert_eq!(ports(node)["admin"], 10_000 + node);
+        for port in ports(node).as_object().unwrap().values() {
+            // As in the server and in Java: with SO_REUSEADDR, without SO_REUSEPORT.
+            TcpListener::bind(format!("127.0.0.1:{port}")).unwrap();
+            all.insert(port.as_u64());
+        }
+    }
+    assert_eq!(all.len(), 18);
+    for words in [
+        &["search", "orders"][..],
+        &["metrics"],
+        &["repair"],
+        &["net", "cut", "1..2"],
+    ] {
+        fails(
+            &user,
+            words,
+            5,
+            "is not available with engine chronik-server",
+        );
+    }
+}
+
+#[tokio::test]
+async fn no_process_of_an_engine_outlives_a_killed_supervisor() {
+    let user = User::new();
+    let status = user.up(&["--engine", &user.file("e.toml", FORKING), "--wait", "none"]);
+    let mut all = pids(&status);
+    for node in 1..=3 {
+        all.push(written(&user, node, "child").await.trim().parse().unwrap());
+    }
+    user.ok(&["pause", "2"]);
+    let supervisor = status["supervisor_pid"].as_i64().unwrap();
+    kill(Pid::from_raw(supervisor as i32), Signal::SIGKILL).unwrap();
+    gone_within(&all, Duration::from_secs(1));
+}
+
+#[tokio::test]
+async fn a_stored_cluster_keeps_its_engine_and_is_formatted_once() {
+    let user = User::new();
+    user.up(&["--engine", &user.file("e.toml", FORKING), "--wait", "none"]);
+    written(&user, 1, "child").await;
+    user.ok(&["down"]);
+    std::fs::remove_file(user.cluster().join("node-1/child")).unwrap();
+    fails(
+        &user,
+        &["up", "-d", "--engine", "chronik"],
+        2,
+        "with engine forking",
+    );
+    let changed = user.file("e.toml", &FORKING.replace("{peers}", "{admin}"));
+    fails(
+        &user,
+        &["up", "-d", "--engine", &changed],
+        2,
+        "with other ports",
+    );
+    assert_eq!(
+        user.data(&["up", "-d", "--wait", "none"])["engine"],
+        "forking"
+    );
+    written(&user, 1, "child").await;
+    assert_eq!(written(&user, 1, "data/formatted").await.lines().count(), 1);
+}
+
+#[test]
+fn an_engine_that_cannot_start_says_why() {
+    let user = User::new();
+    let run = |options: &[&str], exit, message| {
+        fails(
+            &user,
+            &[&["run", "--engine"], options, &["--json", "--", "true"]].concat(),
+            exit,
+            message,
+        )
+    };
+    let home = user.path("").display().to_string();
+    run(&["kafak"], 2, "there is no engine");
+    run(&["kafka"], 5, "kafka.apache.org/downloads");
+    run(
+        &["kafka", "--engine-home", &home],
+        5,
+        "is not a home of engine kafka",
+    );
+    user.file("kafka_2.13-4.1.1.jar", "");
+    run(
+        &["kafka", "--engine-home", &home, "--engine-bin", "no-java"],
+        5,
+        "install Java",
+    );
+    run(
+        &["kafka", "--engine-home", &home, "--engine-bin", "false"],
+        4,
+        "the format step failed",
+    );
+    run(
+        &[&user.file("e.toml", "name = 'a'\ncommand = ['{prot}']")],
+        2,
+        "line 2: unknown placeholder",
+    );
+    run(
+        &[&user.file("e.toml", "name = 'a'\ncommand = ['/nowhere']")],
+        4,
+        "/nowhere: No such file",
+    );
+}

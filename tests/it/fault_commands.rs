@@ -1,0 +1,88 @@
+//! `scenario --bootstrap --fault-commands`. The commands are those of chronik-dev itself.
+
+use nix::sys::signal::Signal;
+
+use crate::user::{User, talk};
+use crate::wait::until;
+
+/// Starts a cluster, and returns the arguments of a scenario for it. `@` is the program.
+fn scenario(user: &User, commands: &str) -> [String; 6] {
+    let bootstrap = user.up(&[])["bootstrap"].take();
+    let commands = commands.replace('@', env!("CARGO_BIN_EXE_chronik-dev"));
+    let file = user.file("remote.toml", &commands);
+    [
+        "scenario",
+        "leader-failover",
+        "--bootstrap",
+        bootstrap.as_str().unwrap(),
+        "--fault-commands",
+        &file,
+    ]
+    .map(String::from)
+}
+
+fn run(user: &User, commands: &str) -> String {
+    talk(&user.run(&scenario(user, commands).each_ref().map(String::as_str)))
+}
+
+#[test]
+fn commands_are_shown_and_give_a_verdict() {
+    let said = run(&User::new(), "kill = '@ kill {id}'\nstart = '@ start {id}'");
+    assert!(
+        said.starts_with("exit Some(0)") && said.contains("failover in"),
+        "{said}"
+    );
+    assert_eq!(said.matches(" $ ").count(), 2, "{said}");
+}
+
+#[test]
+fn a_command_that_fails_hangs_or_has_no_effect_is_undone() {
+    for (kill, why) in [
+        ("echo denied >&2; false", "denied"),
+        ("sleep 60", "did not end within 1s"),
+        ("true", "still answers"),
+    ] {
+        let user = User::new();
+        let said = run(
+            &user,
+            &format!("timeout = '1s'\nkill = '{kill}'\nstart = 'touch $TMPDIR/undone'"),
+        );
+        assert!(
+            said.starts_with("exit Some(5)") && said.contains(why),
+            "{said}"
+        );
+        assert!(user.path("tmp/undone").exists());
+    }
+}
+
+#[test]
+fn a_fault_without_an_undo_is_refused() {
+    let said = run(&User::new(), "kill = '@ kill {id}'");
+    assert!(
+        said.starts_with("exit Some(2)") && said.contains("kill and start"),
+        "{said}"
+    );
+}
+
+#[tokio::test]
+async fn the_undo_runs_when_the_scenario_is_killed() {
+    let user = User::new();
+    let words = scenario(
+        &user,
+        "kill = '@ kill {id}; touch $TMPDIR/killed; sleep 60'\nstart = '@ start {id}'",
+    );
+    let running = user.spawn(&words.each_ref().map(String::as_str));
+    let killed = user.path("tmp/killed");
+    until("a node is killed", async || {
+        killed.metadata().map_err(|error| error.to_string())
+    })
+    .await;
+    running.signal(Signal::SIGKILL);
+    until("all nodes are ready", async || {
+        match user.json(&["status", "--exit-code"]) {
+            (0, _) => Ok(()),
+            (_, status) => Err(status.to_string()),
+        }
+    })
+    .await;
+}

@@ -74,7 +74,6 @@ pub struct EnginePaths {
         long,
         env = "CHRONIK_ENGINE_HOME",
         value_name = "DIR",
-        requires = "engine",
         help_heading = "Engine"
     )]
     pub engine_home: Option<PathBuf>,
@@ -83,7 +82,6 @@ pub struct EnginePaths {
         long,
         env = "CHRONIK_ENGINE_BIN",
         value_name = "FILE",
-        requires = "engine",
         help_heading = "Engine"
     )]
     pub engine_bin: Option<PathBuf>,

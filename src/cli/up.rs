@@ -187,8 +187,12 @@ impl Args {
                 LinkMode::Relayed
             },
             settings: settings.map_err(|error| {
-                Failure::usage(format!("--set: {error}"))
-                    .hint("for example: chronik-dev up --set num.partitions=6")
+                let example = running
+                    .is_own()
+                    .then_some("for example: chronik-dev up --set num.partitions=6");
+                example
+                    .into_iter()
+                    .fold(Failure::usage(format!("--set: {error}")), Failure::hint)
             })?,
             wait: self.wait,
             timeout: self.timeout,

@@ -80,7 +80,15 @@ impl Settings {
         words: impl IntoIterator<Item = &'a str>,
     ) -> Result<Self, SettingError> {
         let mut settings = Self::default();
+        let mut last = None;
         for word in words {
+            // The command line splits at commas, which the values of other engines may contain.
+            if !word.contains('=')
+                && let Some(value) = last.and_then(|key| settings.0.get_mut(key))
+            {
+                value.extend([",", word]);
+                continue;
+            }
             let (key, value) = word
                 .split_once('=')
                 .ok_or_else(|| SettingError::Form(word.to_owned()))?;
@@ -88,7 +96,8 @@ impl Settings {
             match engine.file() {
                 None => settings.set(key, value)?,
                 Some(file) if file.uses("settings") => {
-                    drop(settings.0.insert(key.into(), value.into()))
+                    settings.0.insert(key.into(), value.into());
+                    last = Some(key);
                 }
                 Some(file) => return Err(SettingError::NoSettings(file.name.clone())),
             }

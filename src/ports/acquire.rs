@@ -75,7 +75,7 @@ fn first_free(
             Ok(lease) => return Ok((lease, base)),
             // Every plan contains the fixed ports.
             Err(LeaseError::Taken(taken)) if layout.fixed(taken.service).is_none() => {
-                last = Some(taken)
+                last = Some(taken);
             }
             Err(other) => return Err(other),
         }

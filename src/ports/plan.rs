@@ -1,5 +1,7 @@
 //! Computes the ports of all nodes from a base port.
 
+use std::collections::HashSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::defaults::{MAX_NODES, PORT_BASE, PORT_CEILING, PORT_STRIDE};
@@ -28,6 +30,8 @@ pub enum PlanError {
     Nodes(usize),
     #[error("port base 0: the base is a port number from 1")]
     Zero,
+    #[error("two services would use port {0}: change --port-base or the fixed ports of the engine")]
+    Twice(u16),
     /// The plan would reach the range from which the system assigns ephemeral ports.
     #[error(
         "{nodes} nodes from port {base} would need port {highest}, but ports must be below {PORT_CEILING}: \
@@ -107,7 +111,13 @@ pub fn plan(nodes: usize, base: u16, layout: &PortLayout) -> Result<PortPlan, Pl
         });
     }
     let of_node = |position: u16| layout.ports(base, position);
-    Ok(PortPlan((0..nodes).map(of_node).collect()))
+    let (plan, mut seen) = (PortPlan((0..nodes).map(of_node).collect()), HashSet::new());
+    let twice = plan
+        .0
+        .iter()
+        .flat_map(NodePorts::services)
+        .find(|(_, port)| !seen.insert(*port));
+    twice.map_or(Ok(plan), |(_, port)| Err(PlanError::Twice(port)))
 }
 
 /// The highest base port with which a plan of this many nodes stays below [`PORT_CEILING`].

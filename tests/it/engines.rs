@@ -164,7 +164,7 @@ fn an_engine_that_cannot_start_says_why() {
             &[&["run", "--engine"], options, &["--json", "--", "true"]].concat(),
             exit,
             message,
-        )
+        );
     };
     let home = user.path("").display().to_string();
     run(&["kafak"], 2, "there is no engine");

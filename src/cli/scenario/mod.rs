@@ -33,7 +33,10 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let target = block_on(target(printer, args))?;
     let mut plan = RunPlan::new(target, engine(args)?, user_dirs());
     plan.acks = args.acks;
-    plan.settings = args.settings(&plan.engine)?;
+    plan.settings = match &args.cluster {
+        Some(name) if !plan.engine.is_own() => locate(&user_dirs(), name)?.settings,
+        _ => args.settings(&plan.engine)?,
+    };
     plan.messages = args.messages;
     plan.size = args.size as usize;
     plan.seed = args.seed.unwrap_or(plan.seed);

@@ -2,8 +2,10 @@
 //!
 //! Without a majority, writes must get retriable errors. No acked record may be lost.
 
+use std::time::Duration;
+
 use super::load_orders;
-use crate::client::ErrorCode;
+use crate::client::{ErrorCode, admin};
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until_now};
 use crate::scenarios::history::{History, Micros, Phase, ProduceOutcome, TopicPartition};
@@ -32,7 +34,7 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let kill = run.nemesis()?.kill(&majority).await?;
     let killed_at = run.now();
     run.step("writing without a quorum");
-    until_now("writes without a quorum are rejected", run.limit(), || {
+    let rejected = until_now("writes without a quorum are rejected", run.limit(), || {
         let recorder = &run.context.recorder;
         let refused = recorder.with_history(|history| refusals(history, &survivors, killed_at));
         let answered = orders.all().map(|partition| {
@@ -47,7 +49,18 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
                  {answered} of {ANSWERS} responses"
         ))
     })
-    .await?;
+    .await;
+    for node in &majority {
+        if admin::metadata(run.context.brokers[node], Some(&[]), Duration::from_secs(1))
+            .await
+            .is_ok()
+        {
+            let why =
+                format!("quorum-loss needs nodes that stay down, but {node} was started again");
+            return Err(ScenarioError::Unsupported(why));
+        }
+    }
+    rejected?;
     run.expect_no_acks("no write is acked without a quorum", killed_at);
 
     run.end(kill).await?;

@@ -16,7 +16,7 @@ pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict
         .lost
-        .filter(|lost| *lost > 0 && !history.faults.is_empty())?;
+        .filter(|lost| *lost > 0 && history.faults.iter().any(|it| it.proven.is_some()))?;
     let mut report = check_strictly(&without_lost_acks(history));
     report.counts = Counts {
         reordered: report.counts.reordered,
@@ -29,7 +29,7 @@ pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
             it.remarks.insert(0, reason.clone());
         }
     }
-    // A loss needs no further evidence.
+    // Like a violation, a loss counts even if other checks lack evidence. Their reasons stay.
     if report.verdict != Verdict::Failed {
         report.verdict = Verdict::ExpectedLoss;
         report.reasons.insert(0, reason);
@@ -66,8 +66,8 @@ mod tests {
     use crate::scenarios::checker::check_history;
     use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, NODES};
     use crate::scenarios::history::{
-        EnginePromises, Event, FaultBegan, FaultId, FaultKind, InapplicableInvariant, Micros,
-        PhaseMark,
+        EnginePromises, Event, FaultBegan, FaultId, FaultKind, FaultProven, InapplicableInvariant,
+        Micros, PhaseMark,
     };
 
     /// Value 2 is acked and lost, and value 3 gets its offset.
@@ -76,13 +76,19 @@ mod tests {
     }
 
     fn killed(history: HistoryBuilder) -> HistoryBuilder {
-        history.event(Event::FaultBegan(FaultBegan {
-            at: Micros(25),
-            fault: FaultId(1),
-            kind: FaultKind::Kill,
-            nodes: NODES[..1].to_vec(),
-            edges: Vec::new(),
-        }))
+        history
+            .event(Event::FaultBegan(FaultBegan {
+                at: Micros(25),
+                fault: FaultId(1),
+                kind: FaultKind::Kill,
+                nodes: NODES[..1].to_vec(),
+                edges: Vec::new(),
+            }))
+            .event(Event::FaultProven(FaultProven {
+                at: Micros(26),
+                fault: FaultId(1),
+                proof: String::new(),
+            }))
     }
 
     fn checked(history: HistoryBuilder, engine: EnginePromises) -> CheckReport {

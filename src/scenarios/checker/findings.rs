@@ -20,7 +20,7 @@ pub enum Verdict {
     /// There is no violation, but too little evidence for "passed".
     #[serde(rename = "unknown")]
     Unknown,
-    /// Faults lost acked records, as the engine's settings allow. Everything else held.
+    /// Faults lost acked records, as the engine's settings allow. There is no other violation.
     #[serde(rename = "expected-loss")]
     ExpectedLoss,
 }

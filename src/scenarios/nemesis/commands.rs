@@ -211,14 +211,14 @@ impl RemoteNodes {
 
     async fn undo_one(&self, kind: FaultKind, node: NodeId) -> Result<(), ScenarioError> {
         let [_, undo] = self.filled(kind, node)?;
-        // An interrupted call may have run the command already, and a second one could start a
-        // second broker.
+        // Only a command that was interrupted runs again.
         if self.watchers.lock().await.contains_key(&node) {
-            self.commands.run(&undo).await?;
-        }
-        let watcher = self.watchers.lock().await.remove(&node);
-        if let Some(watcher) = watcher {
-            watcher.cancel().await;
+            let undone = self.commands.run(&undo).await;
+            let watcher = self.watchers.lock().await.remove(&node);
+            if let Some(watcher) = watcher {
+                watcher.cancel().await;
+            }
+            undone?;
         }
         until(
             "the broker answers again",

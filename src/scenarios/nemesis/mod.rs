@@ -109,8 +109,11 @@ impl Nemesis {
         nodes: &[NodeId],
     ) -> Result<FaultId, ScenarioError> {
         let fault = self.signal(kind, nodes).await?;
-        for node in nodes {
-            self.leaders.exited(*node);
+        // A node on another machine may be back already, and lead again.
+        if matches!(self.injector, Injector::Supervisor(_)) {
+            for node in nodes {
+                self.leaders.exited(*node);
+            }
         }
         Ok(fault)
     }

@@ -160,6 +160,8 @@ pub async fn run(
     };
     let cluster = match opened {
         Some(Ok(cluster)) => cluster,
+        // Another engine that does not start is most likely installed or configured wrongly.
+        Some(Err(error)) if !plan.engine.is_own() => return Err(error),
         Some(Err(error)) => {
             give_up(&recorder, error)?;
             return conclude(&recorder, began, EndReason::GaveUp);
@@ -219,6 +221,9 @@ async fn clean_up(
     }
     let closed = run.cluster.close().await;
     warnings.extend(closed.err().map(|error| error.to_string()));
+    if let Err(ScenarioError::Command { why, .. }) = &mut result {
+        why.extend(warnings.iter().flat_map(|it| ["\n  then: ", it]));
+    }
     let mut result = result?;
     result.warnings = warnings;
     Ok(result)

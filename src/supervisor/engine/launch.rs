@@ -41,9 +41,9 @@ impl NodeTemplates<'_> {
 
     pub fn command(&self) -> EngineCommand {
         let (file, directory) = (&self.engine.file, self.dir.node(self.node));
-        let fill = |template| self.fill(template, self.node);
+        let expand = |template| self.fill(template, self.node);
         let format = file.format.iter();
-        let format = format.filter(|step| !directory.join(fill(&step.unless)).exists());
+        let format = format.filter(|step| !directory.join(expand(&step.unless)).exists());
         // A name with `{id}` gives one variable for each node. Any other name keeps the last value,
         // which is that of this node.
         let env = self.spec.node_ids().chain([self.node]).flat_map(|node| {
@@ -52,8 +52,8 @@ impl NodeTemplates<'_> {
         });
         EngineCommand {
             parent_pid: std::process::id(),
-            format: format.flat_map(|step| &step.command).map(fill).collect(),
-            command: file.command.iter().map(fill).collect(),
+            format: format.flat_map(|step| &step.command).map(expand).collect(),
+            command: file.command.iter().map(expand).collect(),
             env: env.collect(),
             directory,
         }

@@ -160,8 +160,8 @@ impl ExitWatcher {
     /// Runs a command of the user, and kills it after `limit`.
     pub fn running(command: &str, limit: Duration) -> io::Result<Self> {
         let seconds = limit.as_secs().max(1);
-        let script =
-            format!(r#"sh -c "$1" & p=$!; (sleep {seconds}; kill -9 $p) & wait $p; kill $!"#);
+        let timer = format!("trap 'kill $!; exit' TERM; sleep {seconds} & wait $! && kill -9 0");
+        let script = format!(r#"({timer}) & sh -c "$1"; kill $!"#);
         Self::spawn(&script, command)
     }
 

@@ -86,6 +86,7 @@ fn wrong_rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             .code()
             .is_some_and(|code| SEQUENCE_ERRORS.contains(&code))
             && !is_fenced(attempt)
+            && !may_be_deposed(facts, attempt, sequence)
         {
             stream.refused.push((attempt, sequence));
         }
@@ -93,6 +94,21 @@ fn wrong_rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for stream in streams.values().filter(|stream| !stream.refused.is_empty()) {
         stream.look(findings);
     }
+}
+
+/// Whether another engine's broker rejected a batch after a different broker had acked the one
+/// before. An isolated leader of Apache Kafka does not know that it was replaced, and compares the
+/// sequence number with its own, shorter log.
+fn may_be_deposed(facts: &HistoryIndex<'_>, rejected: &ProduceAttempt, sequence: i64) -> bool {
+    let precedes = |it: &&ProduceAttempt| {
+        let end = it
+            .identity
+            .map(|batch| i64::from(batch.sequence) + i64::from(it.values.1));
+        (it.client, it.partition, end) == (rejected.client, rejected.partition, Some(sequence))
+    };
+    let mut before = facts.history.attempts.iter().filter(precedes);
+    facts.history.header.engine.is_some()
+        && before.any(|it| it.acked().is_some() && it.broker != rejected.broker)
 }
 
 impl ProducerBatches<'_> {

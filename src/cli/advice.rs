@@ -58,6 +58,11 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             command("status")
         )],
         Problem::TooManyFaults => vec![format!("{} ends all faults", command("net heal"))],
+        Problem::NoClientLinks => vec![format!(
+            "{}, then {}",
+            command("down"),
+            command("up -d --client-links")
+        )],
         Problem::NoRelays => vec!["restart the cluster without --direct".into()],
     }
 }
@@ -105,7 +110,7 @@ impl StartError {
             Self::NodePorts(LeaseError::Locks(_) | LeaseError::Socket { .. }) | Self::Locks(_) => {
                 (ControlErrorCode::Precondition, Vec::new())
             }
-            Self::Place(_) | Self::System { .. } | Self::Remove(_) => {
+            Self::Place(_) | Self::ClientPorts(_) | Self::System { .. } | Self::Remove(_) => {
                 (ControlErrorCode::Precondition, vec![DOCTOR.into()])
             }
         };

@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand};
 use super::render::ColorChoice;
 use super::{
     bench, completions, consume, doctor, down, engine, env, faults, logs, ls, metrics, net, node,
-    nodes, ports, produce, repair, run, scenario, search, status, topic, ui, up, verify,
+    nodes, ports, produce, repair, run, scenario, search, status, topic, ui, up, verdict, verify,
 };
 
 /// A real, Raft-replicated, Kafka-compatible cluster on this machine.
@@ -90,14 +90,16 @@ pub enum Command {
     /// Resume paused nodes
     #[command(after_help = nodes::RESUME.short, after_long_help = nodes::RESUME.long)]
     Resume(nodes::UntimedArgs),
-    /// Inject network faults between nodes, and heal them
+    /// Inject network faults between nodes or for clients, and heal them
     Net(net::Args),
     /// List active faults and when they end
     Faults(faults::Args),
     /// Print the environment variables that clients need
     Env(env::Args),
-    /// Run a command with a temporary cluster
+    /// Run a command with a temporary cluster, optionally under faults
     Run(run::Args),
+    /// Check what the clients of a cluster lost, skipped or repeated
+    Verdict(verdict::Args),
     /// Run fault scenarios and check the result
     Scenario(scenario::Args),
     /// Run a scenario on several engines, and show the figures side by side

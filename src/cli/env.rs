@@ -66,13 +66,15 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 /// Environment variables for clients. chronik-dev itself reads only `CHRONIK_CLUSTER` of them.
 pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let first = spec.ports.0[0];
-    let bootstrap = spec.ports.bootstrap();
+    let bootstrap = spec.bootstrap();
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let mut variables = vec![
         ("CHRONIK_CLUSTER", spec.name.clone()),
         ("BOOTSTRAP_SERVERS", bootstrap.clone()),
         ("KAFKA_BOOTSTRAP_SERVERS", bootstrap),
     ];
+    let containers = spec.containers.iter();
+    variables.extend(containers.map(|it| ("CONTAINER_BOOTSTRAP_SERVERS", it.bootstrap())));
     variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
     variables.extend(first.search.map(|port| ("CHRONIK_SEARCH_URL", url(port))));
     variables

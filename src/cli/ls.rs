@@ -95,7 +95,7 @@ impl Row {
 
     fn bootstrap(&self) -> Option<String> {
         let running = self.status.as_ref().map(|status| status.bootstrap.clone());
-        running.or_else(|| self.spec.as_ref().map(|spec| spec.ports.bootstrap()))
+        running.or_else(|| self.spec.as_ref().map(ClusterSpec::bootstrap))
     }
 
     fn json(&self) -> Value {

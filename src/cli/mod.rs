@@ -8,6 +8,7 @@
 mod advice;
 mod arguments;
 mod bench;
+mod client_options;
 mod cluster;
 mod completions;
 mod consume;
@@ -41,6 +42,7 @@ mod target;
 mod topic;
 mod ui;
 mod up;
+mod verdict;
 mod verify;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -97,6 +99,7 @@ fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Compare(args) => scenario::compare::run(printer, &args),
         Command::Engine(args) => engine::run(&args),
         Command::ExecEngine { spec } => engine::exec(&spec),
+        Command::Verdict(args) => verdict::run(printer, &args),
         Command::Doctor(args) => doctor::run(printer, &args),
         Command::Repair(args) => repair::run(printer, &args),
         Command::Bench(args) => bench::run(printer, &args),

@@ -1,4 +1,6 @@
-//! `net`: injects network faults between nodes, and heals them.
+//! `net`: injects network faults, and heals them.
+
+mod clients;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +14,9 @@ use super::printer::Printer;
 use super::render;
 use super::runtime::block_on;
 use crate::model::{DurationError, NodeId, parse_duration, show_duration};
-use crate::supervisor::Fault;
+use crate::supervisor::{ClientEffect, Fault};
+
+use clients::{ClientEnds, RequestArgs};
 
 /// Long help of the commands that inject a fault. Only the example differs.
 macro_rules! long {
@@ -22,7 +26,7 @@ macro_rules! long {
 Exit codes:
   0  done
   2  no such node, or an invalid fault
-  5  the cluster runs without relays
+  5  the cluster runs without relays, or without --client-links
   6  no such cluster, or not running
 
 Example:
@@ -39,13 +43,18 @@ Example:
 Exit codes:
   0  done
   2  no such node, or an invalid fault
-  5  the cluster runs without relays
+  5  the cluster runs without relays, or without --client-links
   6  no such cluster, or not running
 
 Examples:
   chronik-dev net partition 1 2,3 --for 30s
   chronik-dev net cut 1..2
   chronik-dev net slow 1=3 200ms
+  chronik-dev net slow client=leader 200ms
+  chronik-dev net cut client:billing..2
+  chronik-dev net reset client=all --for 1s
+  chronik-dev net lose-response produce
+  chronik-dev net fail produce NOT_ENOUGH_REPLICAS --topic orders --count 5
   chronik-dev net heal"
 )]
 pub struct Args {
@@ -64,24 +73,52 @@ enum NetCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Drop all traffic from one node to another
+    /// Drop all traffic in one direction
     #[command(after_help = "Example:\n  chronik-dev net cut 1..2", after_long_help = long!("net cut 1..2 --for 30s"))]
     Cut {
-        /// Sending and receiving node, such as 1..2
+        /// Sender and receiver: 1..2, client..leader, or client:NAME..2 for a client id or group
         #[arg(value_name = "A..B")]
         ends: String,
         #[command(flatten)]
         common: Common,
     },
-    /// Delay traffic between two nodes in both directions
+    /// Delay traffic in both directions
     #[command(after_help = "Example:\n  chronik-dev net slow 1=2 200ms", after_long_help = long!("net slow 1=2 200ms --for 30s"))]
     Slow {
-        /// The two nodes, such as 1=2
+        /// The two ends: 1=2, client=leader, or client:NAME=all for a client id or group
         #[arg(value_name = "A=B")]
         ends: String,
         /// Delay in each direction, such as 200ms
         #[arg(value_name = "DELAY")]
         delay: String,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Reset existing and new connections
+    #[command(after_help = "Example:\n  chronik-dev net reset client=all --for 1s", after_long_help = long!("net reset client=all --for 1s"))]
+    Reset {
+        /// The two ends: 1=2, client=leader, or client:NAME=all for a client id or group
+        #[arg(value_name = "A=B")]
+        ends: String,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Execute a request, and reset the connection instead of the response; once by default
+    #[command(after_help = "Example:\n  chronik-dev net lose-response produce", after_long_help = long!("net lose-response produce"))]
+    LoseResponse {
+        #[command(flatten)]
+        requests: RequestArgs,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Answer requests with an error
+    #[command(after_help = "Example:\n  chronik-dev net fail produce NOT_ENOUGH_REPLICAS --count 5", after_long_help = long!("net fail produce NOT_ENOUGH_REPLICAS --count 5"))]
+    Fail {
+        #[command(flatten)]
+        requests: RequestArgs,
+        /// Kafka's name or number of the error
+        #[arg(value_name = "ERROR", value_parser = clients::error_code, allow_negative_numbers = true)]
+        error: i16,
         #[command(flatten)]
         common: Common,
     },
@@ -92,7 +129,7 @@ enum NetCommand {
 Exit codes:
   0  done
   2  usage error
-  5  the cluster runs without relays
+  5  the cluster runs without relays, or without --client-links
   6  no such cluster, or not running
 
 Example:
@@ -113,28 +150,111 @@ struct Common {
     cluster: ClusterNameArgs,
 }
 
+enum RequestedFault {
+    Nodes(Fault),
+    Clients(ClientEnds, ClientEffect),
+}
+
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let usage = |error: FaultSyntaxError| {
-        Failure::usage(error.to_string()).hint("chronik-dev net --help shows examples")
-    };
     let (fault, common) = match &args.what {
-        NetCommand::Partition { groups, common } => (partition(groups).map_err(usage)?, common),
-        NetCommand::Cut { ends, common } => (cut(ends).map_err(usage)?, common),
+        NetCommand::Partition { groups, common } => {
+            (partition(groups).map(RequestedFault::Nodes), common)
+        }
+        NetCommand::Cut { ends, common } => {
+            let effect = if ends.starts_with("client") {
+                ClientEffect::CutRequests
+            } else {
+                ClientEffect::CutResponses
+            };
+            (
+                either(ClientEnds::parse(ends, ".."), effect, cut(ends)),
+                common,
+            )
+        }
         NetCommand::Slow {
             ends,
             delay,
             common,
-        } => (slow(ends, delay).map_err(usage)?, common),
+        } => {
+            let effect = parse_duration(delay)
+                .map(ClientEffect::Slow)
+                .map_err(FaultSyntaxError::from);
+            (
+                effect.and_then(|effect| {
+                    either(ClientEnds::parse(ends, "="), effect, slow(ends, delay))
+                }),
+                common,
+            )
+        }
+        NetCommand::Reset { ends, common } => {
+            let nodes = pair(ends).map(|(a, b)| Fault::Reset { a, b });
+            (
+                either(ClientEnds::parse(ends, "="), ClientEffect::Reset, nodes),
+                common,
+            )
+        }
+        NetCommand::LoseResponse { requests, common } => {
+            let (ends, mut filter) = requests.parse()?;
+            // Otherwise each retry would be lost, too.
+            filter.count = filter.count.or(common.lasting.is_none().then_some(1));
+            (
+                Ok(RequestedFault::Clients(
+                    ends,
+                    ClientEffect::LoseResponse(filter),
+                )),
+                common,
+            )
+        }
+        NetCommand::Fail {
+            requests,
+            error,
+            common,
+        } => {
+            let (ends, filter) = requests.parse()?;
+            (
+                Ok(RequestedFault::Clients(
+                    ends,
+                    ClientEffect::Fail(filter, *error),
+                )),
+                common,
+            )
+        }
         NetCommand::Heal { cluster } => return heal(printer, cluster),
     };
+    let fault = fault.map_err(|error| {
+        Failure::usage(error.to_string()).hint("chronik-dev net --help shows examples")
+    })?;
     block_on(inject(printer, fault, common))
 }
 
-async fn inject(printer: &Printer, fault: Fault, common: &Common) -> CommandResult {
+/// The fault for clients if one end names them, or else the fault between two nodes.
+fn either(
+    ends: Option<ClientEnds>,
+    effect: ClientEffect,
+    nodes: Result<Fault, FaultSyntaxError>,
+) -> Result<RequestedFault, FaultSyntaxError> {
+    match ends {
+        Some(ends) => Ok(RequestedFault::Clients(ends, effect)),
+        None => nodes.map(RequestedFault::Nodes),
+    }
+}
+
+async fn inject(printer: &Printer, fault: RequestedFault, common: &Common) -> CommandResult {
     let cluster = common.cluster.choose(printer);
     let handle = cluster.connect().await?;
-    let text = fault.to_string();
-    handle.break_links(fault, common.lasting).await?;
+    let text = match fault {
+        RequestedFault::Nodes(fault) => {
+            handle.break_links(fault.clone(), common.lasting).await?;
+            fault.to_string()
+        }
+        RequestedFault::Clients(ends, effect) => {
+            let fault = ends.resolve(&cluster, effect).await?;
+            handle
+                .break_client_links(fault.clone(), common.lasting)
+                .await?;
+            fault.to_string()
+        }
+    };
     let faults = handle.status().await?.faults;
     let ends = common.lasting.map_or_else(
         || format!("until {}", cluster.command("net heal")),
@@ -191,13 +311,14 @@ pub fn cut(ends: &str) -> Result<Fault, FaultSyntaxError> {
 
 /// Parses `1=2` and `200ms`: all bytes between nodes 1 and 2 are delayed.
 pub fn slow(ends: &str, delay: &str) -> Result<Fault, FaultSyntaxError> {
+    let ((a, b), delay) = (pair(ends)?, parse_duration(delay)?);
+    Ok(Fault::Slow { a, b, delay })
+}
+
+fn pair(ends: &str) -> Result<(NodeId, NodeId), FaultSyntaxError> {
     let wrong = || FaultSyntaxError::Pair(ends.to_owned());
     let (a, b) = ends.split_once('=').ok_or_else(wrong)?;
-    Ok(Fault::Slow {
-        a: node(a)?,
-        b: node(b)?,
-        delay: parse_duration(delay)?,
-    })
+    Ok((node(a)?, node(b)?))
 }
 
 fn group(text: &str) -> Result<BTreeSet<NodeId>, FaultSyntaxError> {

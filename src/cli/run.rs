@@ -1,22 +1,32 @@
-//! `run -- CMD`: runs a command with an ephemeral cluster.
+//! `run -- CMD`: runs a command with an ephemeral cluster, if asked under faults and with a verdict.
 
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 use std::process::ExitStatus;
 
+use nix::sys::signal::Signal;
 use serde_json::json;
+use tokio::process::Child;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
-use super::cluster::user_dirs;
+use super::client_options::Timing;
+use super::cluster::{Cluster, user_dirs};
 use super::engine::EngineArgs;
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
 use super::printer::{Format, Printer};
 use super::render::progress::describe;
 use super::runtime::block_on;
+use super::verdict::{self, VerdictArgs};
 use super::{env, up};
-use crate::model::defaults;
+use crate::model::{ClusterSpec, Engine, Settings, defaults};
+use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
+use crate::scenarios::report::Conclusion;
 use crate::supervisor::{
-    ClusterEvent, ClusterName, LaunchRequest, StdoutTarget, SupervisorProcess, locate, sweep,
-    user_command,
+    ClusterEvent, ClusterHandle, ClusterName, ExitWatcher, LaunchRequest, ProcessGroup,
+    StdoutTarget, SupervisorProcess, send_to_group, sweep, user_command,
 };
 
 #[derive(Debug, clap::Args)]
@@ -24,20 +34,37 @@ use crate::supervisor::{
     after_help = "Example:\n  chronik-dev run -- sh -c 'kcat -b $BOOTSTRAP_SERVERS -L'",
     after_long_help = "\
 CMD gets BOOTSTRAP_SERVERS, KAFKA_BOOTSTRAP_SERVERS and the other variables that `env` prints.
+With --faults or an option of the verdict, its connections pass through relays, and the run ends
+with a verdict about it. A failed verdict is also written to report/report.html.
 
-Exit codes: that of CMD, or 128 + its signal. If CMD did not run:
+Exit codes: that of CMD, or 128 + its signal. If that is 0:
+  1    the verdict found an error
+  7    inconclusive: no traffic, or something could not be read
+If CMD did not run:
   3    the cluster was not ready in time
   4    a node exited while starting
   5    a precondition, or no such command
 
-Example:
-  chronik-dev run --nodes 5 -- cargo test"
+Examples:
+  chronik-dev run --nodes 5 -- cargo test
+  chronik-dev run --faults leader-kill --expect 'orders -> invoices' -- ./gradlew test"
 )]
 pub struct Args {
     /// Number of nodes
     #[arg(long, default_value_t = defaults::NODES, value_name = "N",
           value_parser = clap::value_parser!(u16).range(1..=i64::from(defaults::MAX_NODES)))]
     nodes: u16,
+    /// Inject these faults in turn while CMD produces or consumes
+    #[arg(long, value_name = "FAULT", value_delimiter = ',')]
+    faults: Vec<ApplicationFault>,
+    /// Seed of the fault chaos [default: random]
+    #[arg(long, value_name = "S", requires = "faults")]
+    seed: Option<u64>,
+    /// Make failovers as slow as those of another broker
+    #[arg(long, value_name = "BROKER")]
+    like: Option<Timing>,
+    #[command(flatten)]
+    verdict: VerdictArgs,
     #[command(flatten)]
     engine: EngineArgs,
     /// Command and its arguments
@@ -48,69 +75,231 @@ pub struct Args {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
     drop(sweep(&user_dirs()));
-    block_on(within_cluster(printer, args))
+    let request = args.request()?;
+    block_on(async {
+        let (mut launched, status) = up::ready(printer, up::start(&request).await?).await?;
+        let cluster = Cluster {
+            name: request.cluster,
+        };
+        let outcome = within_cluster(printer, args, &cluster, &mut launched).await;
+        launched.stop().await?;
+        let mut outcome = outcome?;
+        outcome.data["formation_ms"] = json!(status.took_ms);
+        outcome.data["nodes"] = json!(args.nodes);
+        Ok(outcome)
+    })
 }
 
-async fn within_cluster(printer: &Printer, args: &Args) -> CommandResult {
-    let name = ClusterName::unique("run");
-    let request = LaunchRequest {
-        nodes: Some(args.nodes),
-        engine: args.engine.installed()?,
-        ..LaunchRequest::ephemeral(name.clone())
-    };
-    let launched = up::start(&request).await?;
-    let (mut launched, status) = up::ready(printer, launched).await?;
-    let spec = locate(&user_dirs(), &name)?;
-    let stdout = match printer.format {
-        Format::Text => StdoutTarget::Stdout,
-        Format::Json => StdoutTarget::Stderr,
-    };
-    let exit = match user_command(&args.command, &env::variables(&spec), stdout) {
-        Ok(mut child) => wait(printer, &mut launched, &mut child).await,
-        Err(source) => Err(Failure::system(
-            format!("cannot run {}", args.command[0].display()),
-            &source,
-        )),
-    };
-    launched.stop().await?;
-    let exit = exit?;
-    let code = exit.code();
-    let code = code.unwrap_or_else(|| 128 + exit.signal().unwrap_or_default());
-    let data = json!({
-        "exit_code": code,
-        "formation_ms": status.took_ms,
-        "nodes": args.nodes,
-    });
-    Ok(Outcome::new(data).with_exit(Exit::Child(u8::try_from(code).unwrap_or(u8::MAX))))
+impl Args {
+    fn request(&self) -> Result<LaunchRequest, Failure> {
+        let engine = self.engine.installed()?.unwrap_or_default();
+        self.check_faults(&engine)?;
+        let settings = Settings::parse(self.like.and_then(|it| it.setting(&engine)));
+        Ok(LaunchRequest {
+            nodes: Some(self.nodes),
+            engine: Some(engine),
+            settings: settings.expect("the setting is valid"),
+            client_links: !self.faults.is_empty() || self.verdict.are_given(),
+            ..LaunchRequest::ephemeral(ClusterName::unique("run"))
+        })
+    }
+
+    fn check_faults(&self, engine: &Engine) -> Result<(), Failure> {
+        let has = |fault| self.faults.contains(&fault);
+        let cuts = has(ApplicationFault::NetworkPartition);
+        let most = defaults::MAX_RELAYED_NODES;
+        if (cuts || has(ApplicationFault::Chaos)) && !(2..=most).contains(&self.nodes.into()) {
+            return Err(Failure::usage(format!(
+                "network-partition and chaos need 2 to {most} nodes"
+            )));
+        }
+        match engine.why_no_relays() {
+            Some(why) if cuts => Err(Failure::usage(format!(
+                "network-partition cannot run: {why}"
+            ))),
+            _ => Ok(()),
+        }
+    }
 }
 
-/// Waits for the command. Reports node failures meanwhile.
-///
-/// The terminal sends Ctrl-C to the command, too. So this process ignores the signal, and waits
-/// until the command exits.
-async fn wait(
+async fn within_cluster(
     printer: &Printer,
+    args: &Args,
+    cluster: &Cluster,
     launched: &mut SupervisorProcess,
-    child: &mut tokio::process::Child,
-) -> Result<ExitStatus, Failure> {
-    let failed = |source| Failure::system("cannot wait for the command", &source);
-    let mut interrupts = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt())
-        .map_err(|source| Failure::system("cannot listen for signals", &source))?;
-    loop {
-        tokio::select! {
-            ended = child.wait() => return ended.map_err(failed),
-            _ = interrupts.recv() => {}
-            event = launched.next() => match event {
-                Some(event @ ClusterEvent::NodeExited { unasked: true, .. }) => {
-                    let text = describe(&event, printer.stderr);
-                    printer.warn(text.unwrap_or_default());
+) -> CommandResult {
+    let (spec, handle) = (cluster.spec()?, cluster.connect().await?);
+    let application = Application {
+        printer,
+        args,
+        spec,
+        handle,
+        kill: Notify::new(),
+    };
+    let (exit, mut outcome) = if application.spec.client_links.is_some() {
+        let (exit, injected) = application.run_under_faults(launched).await;
+        let exit = exit?;
+        let judged = async {
+            injected?;
+            judge(printer, args, cluster).await
+        };
+        match judged.await {
+            Err(failure) if !exit.success() => (
+                exit,
+                Outcome::new(json!({}))
+                    .with_warnings(vec![format!("no verdict: {}", failure.message)]),
+            ),
+            judged => (exit, judged?),
+        }
+    } else {
+        (application.run(launched).await?, Outcome::new(json!({})))
+    };
+    let code = exit
+        .code()
+        .unwrap_or_else(|| 128 + exit.signal().unwrap_or_default());
+    outcome.data["exit_code"] = json!(code);
+    if code != 0 {
+        outcome.exit = Exit::Child(u8::try_from(code).unwrap_or(u8::MAX));
+        if !outcome.text.is_empty() {
+            outcome.text = format!(
+                "{}\nthe command itself failed with exit code {code}",
+                outcome.text
+            );
+        }
+    }
+    Ok(outcome)
+}
+
+async fn judge(printer: &Printer, args: &Args, cluster: &Cluster) -> CommandResult {
+    let mut options = args.verdict.options();
+    options.needs_faults = !args.faults.is_empty();
+    let report = tokio::select! {
+        report = verdict::check(cluster, &options) => report?,
+        _ = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
+    };
+    let default = || default_directory().filter(|_| report.conclusion() == Conclusion::Fail);
+    let mut outcome = verdict::outcome(
+        printer,
+        &report,
+        args.verdict.report.as_deref().or_else(default),
+    );
+    outcome.data = json!({ "application": outcome.data });
+    Ok(outcome)
+}
+
+/// `None` if the page would replace a file that is not an earlier verdict.
+fn default_directory() -> Option<&'static Path> {
+    let directory = Path::new("report");
+    let page = directory.join(verdict::PAGE);
+    let is_ours =
+        std::fs::read_to_string(&page).is_ok_and(|it| it.contains("chronik-dev verdict</title>"));
+    (is_ours || !page.exists()).then_some(directory)
+}
+
+/// The user's command.
+struct Application<'a> {
+    printer: &'a Printer,
+    args: &'a Args,
+    spec: ClusterSpec,
+    handle: ClusterHandle,
+    kill: Notify,
+}
+
+impl Application<'_> {
+    /// Returns the result of the command, and that of the faults.
+    async fn run_under_faults(
+        &self,
+        launched: &mut SupervisorProcess,
+    ) -> (Result<ExitStatus, Failure>, Result<(), Failure>) {
+        let seed = self
+            .args
+            .seed
+            .unwrap_or_else(|| rand::random::<u32>().into());
+        if self.args.faults.contains(&ApplicationFault::Chaos) {
+            self.printer
+                .say(format!("--seed {seed} repeats the order of the faults"));
+        }
+        let ended = CancellationToken::new();
+        let driver = FaultDriver {
+            handle: &self.handle,
+            spec: &self.spec,
+            ended: &ended,
+            kill_application: &self.kill,
+        };
+        let command = async {
+            let _cancels = ended.drop_guard_ref();
+            self.run(launched).await
+        };
+        let (exit, injected) = tokio::join!(command, driver.run(&self.args.faults, seed));
+        (exit, injected.map_err(Failure::from))
+    }
+
+    /// Runs the command to its end, and reports faults and node failures meanwhile.
+    ///
+    /// The terminal sends Ctrl-C to the command, too. So this process only passes it on to a command
+    /// in another process group, and waits until the command exits.
+    async fn run(&self, launched: &mut SupervisorProcess) -> Result<ExitStatus, Failure> {
+        let failed = |source| Failure::system("cannot wait for the command", &source);
+        let mut interrupts = signal(SignalKind::interrupt()).map_err(failed)?;
+        let ((mut child, mut group), mut is_interrupted) = (self.spawn()?, false);
+        loop {
+            tokio::select! {
+                biased;
+                ended = child.wait() => return ended.map_err(failed),
+                _ = interrupts.recv() => if group.is_some() {
+                    is_interrupted = true;
+                    send_to_group(&child, Signal::SIGINT).map_err(failed)?;
+                },
+                () = self.kill.notified(), if !is_interrupted => {
+                    send_to_group(&child, Signal::SIGKILL).map_err(failed)?;
+                    child.wait().await.map_err(failed)?;
+                    self.handle.note_application_kill().await?;
+                    self.printer.say(self.printer.event_line("the command was killed, and starts again"));
+                    (child, group) = self.spawn()?;
                 }
-                Some(_) => {}
-                None => {
-                    printer.warn("the cluster's supervisor has exited");
-                    return child.wait().await.map_err(failed);
+                event = launched.next() => {
+                    let Some(event) = event else {
+                        self.printer.warn("the cluster's supervisor has exited");
+                        return child.wait().await.map_err(failed);
+                    };
+                    self.show(&event);
                 }
-            },
+            }
+        }
+    }
+
+    fn spawn(&self) -> Result<(Child, Option<ExitWatcher>), Failure> {
+        let words = &self.args.command;
+        let failed =
+            |source| Failure::system(format!("cannot run {}", words[0].display()), &source);
+        let stdout = match self.printer.format {
+            Format::Text => StdoutTarget::Stdout,
+            Format::Json => StdoutTarget::Stderr,
+        };
+        let is_killed = self.args.faults.contains(&ApplicationFault::AppKill);
+        let group = if is_killed {
+            ProcessGroup::New
+        } else {
+            ProcessGroup::Ours
+        };
+        let child =
+            user_command(words, &env::variables(&self.spec), stdout, group).map_err(failed)?;
+        let watcher = is_killed.then(|| ExitWatcher::killing_group_of(&child));
+        Ok((child, watcher.transpose().map_err(failed)?))
+    }
+
+    fn show(&self, event: &ClusterEvent) {
+        let text = || describe(event, self.printer.stderr).unwrap_or_default();
+        match event {
+            ClusterEvent::NodeExited { unasked: true, .. } => self.printer.warn(text()),
+            ClusterEvent::NodeExited { .. }
+            | ClusterEvent::NodeReady { .. }
+            | ClusterEvent::FaultsChanged { .. }
+                if !self.args.faults.is_empty() =>
+            {
+                self.printer.say(self.printer.event_line(&text()));
+            }
+            _ => {}
         }
     }
 }

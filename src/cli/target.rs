@@ -12,7 +12,7 @@ use super::printer::Printer;
 use super::render::similar;
 use crate::client::bootstrap::{self, BootstrapError};
 use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless};
-use crate::model::{NodeId, NodePorts};
+use crate::model::NodeId;
 use crate::supervisor::find;
 
 /// After this time without a leader, a partition is reported as unavailable. An election takes less
@@ -62,16 +62,16 @@ impl TargetArgs {
 
 impl Target {
     pub fn of(cluster: Cluster) -> Result<Self, Failure> {
-        let ports = cluster.spec()?.ports.0;
-        let address = |ports: &NodePorts| SocketAddr::from(([127, 0, 0, 1], ports.kafka));
+        let spec = cluster.spec()?;
+        let address = |node| SocketAddr::from(([127, 0, 0, 1], spec.advertised_port(node)));
         let data =
             find(&user_dirs(), &cluster.name).map(|directory| directory.node_data(NodeId(1)));
         Ok(Self {
-            brokers: ports.iter().map(address).collect(),
+            brokers: spec.node_ids().map(address).collect(),
             disk: data
                 .filter(|data| data.is_dir())
                 .unwrap_or_else(environment::temp_dir),
-            searchless: ports.iter().all(|ports| ports.search.is_none()),
+            searchless: spec.ports.0.iter().all(|ports| ports.search.is_none()),
             cluster: Some(cluster),
         })
     }

@@ -1,15 +1,18 @@
 //! `up`: starts a cluster in the foreground or detached, or waits for one that already runs.
 
+mod dry_run;
+
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::FalseyValueParser;
-use serde_json::json;
-use tokio::sync::broadcast;
+
+use tokio::sync::{broadcast, oneshot};
 use tokio::time::{Instant, sleep};
 
 use super::advice::command;
+use super::client_options::ClientArgs;
 use super::cluster::{ClusterNameArgs, user_dirs};
 use super::engine::EngineArgs;
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
@@ -21,10 +24,9 @@ use super::ui;
 use crate::model::{Settings, defaults, parse_duration};
 use crate::ports::{PlanPolicy, SearchPortUse};
 use crate::supervisor::{
-    AwaitedNodes, ClusterDir, ClusterEvent, ClusterHandle, ClusterState, ClusterStatus,
-    ControlError, ControlErrorCode, DataLocation, DryRun, LaunchRequest, LinkMode, Spawner,
-    StartError, SupervisorExit, SupervisorProcess, dry_run, find, launch, locate,
-    refuse_contradiction, supervise, sweep,
+    AwaitedNodes, ClusterEvent, ClusterHandle, ClusterState, ClusterStatus, ControlError,
+    ControlErrorCode, DataLocation, LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit,
+    SupervisorProcess, find, launch, locate, refuse_contradiction, supervise, sweep,
 };
 
 /// Polling interval while a stopping cluster still holds its lock.
@@ -103,6 +105,11 @@ pub struct Args {
     /// Show what would be started, and start nothing
     #[arg(long, env = "CHRONIK_DRY_RUN", value_parser = FalseyValueParser::new())]
     dry_run: bool,
+    /// Stop the cluster when stdin is closed, so that it ends with the process that started it
+    #[arg(long, env = "CHRONIK_UNTIL_STDIN_CLOSES", value_parser = FalseyValueParser::new(), conflicts_with_all = ["detach", "ui"])]
+    until_stdin_closes: bool,
+    #[command(flatten)]
+    clients: ClientArgs,
     #[command(flatten)]
     engine: EngineArgs,
 }
@@ -111,7 +118,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let request = args.request()?;
     let cluster = args.cluster.named();
     if args.dry_run {
-        return plan(&request);
+        return dry_run::plan(&request);
     }
     if args.ui {
         ui::need_terminal(printer, &cluster)?;
@@ -167,8 +174,12 @@ impl Args {
         let engine = self.engine.installed()?;
         let stored = || Some(self.cluster.named().spec().ok()?.engine);
         let running = engine.clone().or_else(stored).unwrap_or_default();
-        let settings = Settings::parse_for(&running, self.set.iter().map(String::as_str));
+        let like = self.clients.like.and_then(|it| it.setting(&running));
+        let settings =
+            Settings::parse_for(&running, self.set.iter().map(String::as_str).chain(like));
         Ok(LaunchRequest {
+            client_links: self.clients.client_links,
+            containers: self.clients.containers()?,
             engine,
             cluster: self.cluster.named().name,
             nodes: self.nodes,
@@ -219,7 +230,13 @@ fn foreground(printer: &Printer, args: &Args, request: &LaunchRequest) -> Comman
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
     let events_to = printer.clone();
     let listen = move |events| watch(events_to, events);
-    let gone = std::future::pending();
+    let closed = args.until_stdin_closes.then(stdin_closed);
+    let gone = async {
+        match closed {
+            Some(closed) => drop(closed.await),
+            None => std::future::pending().await,
+        }
+    };
     match supervise(&user_dirs(), spawner, request, listen, gone) {
         Ok(SupervisorExit::Asked | SupervisorExit::Interrupted) => Ok(Outcome::printed()),
         Ok(SupervisorExit::Killed) => Ok(Outcome::printed().with_exit(Exit::Interrupted)),
@@ -227,6 +244,13 @@ fn foreground(printer: &Printer, args: &Args, request: &LaunchRequest) -> Comman
         Err(StartError::Running(..)) => block_on(attach(printer, args, request)),
         Err(error) => Err(error.with_advice(&request.cluster).into()),
     }
+}
+
+/// Reads on a thread of its own, because the runtime would wait for the read when it shuts down.
+fn stdin_closed() -> oneshot::Receiver<std::io::Result<u64>> {
+    let (sender, closed) = oneshot::channel();
+    std::thread::spawn(|| sender.send(std::io::copy(&mut std::io::stdin(), &mut std::io::sink())));
+    closed
 }
 
 /// Shows events on stderr. Prints the READY line on stdout when the cluster is ready.
@@ -362,16 +386,34 @@ async fn attach(printer: &Printer, args: &Args, request: &LaunchRequest) -> Comm
 /// Returns a warning if the running cluster does not use the requested settings or direct links.
 /// The warning contains the commands that restart the cluster with them.
 fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
-    let stored = locate(&user_dirs(), &request.cluster).map(|spec| spec.settings);
-    let stored = stored.unwrap_or_default();
+    let stored =
+        locate(&user_dirs(), &request.cluster).map(|spec| (spec.settings, spec.client_links));
+    let (stored, client_links) = stored.unwrap_or_default();
     let missing = |(key, value): &(&str, &str)| !stored.iter().any(|held| held == (key, value));
     let sets = request.settings.iter().filter(missing);
     let mut words: Vec<String> = sets
         .map(|(key, value)| format!("--set {key}={value}"))
         .collect();
-    if request.links == LinkMode::Direct && !status.direct {
-        words.push(String::from("--direct"));
-    }
+    let flags = [
+        (
+            "--direct",
+            request.links == LinkMode::Direct && !status.direct,
+        ),
+        (
+            "--client-links",
+            request.client_links && client_links.is_none(),
+        ),
+        (
+            "--listen-containers",
+            request.containers.is_some() && status.container_bootstrap.is_none(),
+        ),
+    ];
+    words.extend(
+        flags
+            .iter()
+            .filter(|(_, unmet)| *unmet)
+            .map(|(flag, _)| flag.to_string()),
+    );
     let words = words.join(" ");
     (!words.is_empty()).then(|| {
         let down = command(&status.cluster, "down");
@@ -401,41 +443,6 @@ pub fn reached(status: &ClusterStatus) -> Outcome {
     Outcome::new(render::to_json(status)).with_text(ready_line(status))
 }
 
-/// Runs `up --dry-run`.
-fn plan(request: &LaunchRequest) -> CommandResult {
-    let plan =
-        dry_run(&user_dirs(), request).map_err(|error| error.with_advice(&request.cluster))?;
-    let data = json!({
-        "cluster": request.cluster,
-        "stored": plan.stored,
-        "nodes": plan.ports.0.len(),
-        "bootstrap": plan.ports.bootstrap(),
-        "directory": plan.directory.as_ref().map(ClusterDir::path),
-        "links": plan.links,
-        "settings": request.settings,
-        "ports": tables::planned(&plan.ports),
-    });
-    let text = plan_text(request, &plan);
-    Ok(Outcome::new(data)
-        .with_text(text)
-        .with_warnings(plan.notices))
-}
-
-fn plan_text(request: &LaunchRequest, plan: &DryRun) -> String {
-    let stored = if plan.stored { "stored" } else { "new" };
-    let links = match plan.links {
-        LinkMode::Relayed => "through relays",
-        LinkMode::Direct => "direct",
-    };
-    format!(
-        "{stored} cluster {}, {} nodes, links {links}, bootstrap {}\n{}",
-        request.cluster,
-        plan.ports.0.len(),
-        plan.ports.bootstrap(),
-        tables::plan(&plan.ports)
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -445,6 +452,7 @@ mod tests {
     fn the_ready_line_is_stable() {
         let status = ClusterStatus {
             engine: None,
+            container_bootstrap: None,
             cluster: "dev".into(),
             state: ClusterState::Ready,
             cluster_id: ClusterId::random(),

@@ -88,6 +88,22 @@ impl ErrorCode {
         Self::of(code).map_or(Ok(()), Err)
     }
 
+    /// Kafka's constant, such as `NOT_ENOUGH_REPLICAS`; the number if the code is unknown.
+    pub fn name(self) -> String {
+        let known = match ResponseError::try_from_code(self.0) {
+            None | Some(ResponseError::Unknown(_)) => return self.0.to_string(),
+            Some(known) => known.to_string(),
+        };
+        let mut name = String::new();
+        for letter in known.chars() {
+            if letter.is_uppercase() && !name.is_empty() {
+                name.push('_');
+            }
+            name.push(letter.to_ascii_uppercase());
+        }
+        name
+    }
+
     pub fn is_too_large(self) -> bool {
         matches!(self, Self::MESSAGE_TOO_LARGE | Self::RECORD_LIST_TOO_LARGE)
     }

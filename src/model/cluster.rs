@@ -1,6 +1,7 @@
 //! The description of a cluster that is stored in its directory: identity, ports and settings.
 
 use std::fmt;
+use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
@@ -123,9 +124,54 @@ pub struct ClusterSpec {
     pub ephemeral: bool,
     #[serde(default, skip_serializing_if = "Engine::is_own")]
     pub engine: Engine,
+    /// The relays through which all clients connect. Their ports change with each start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_links: Option<ClientListener>,
+    /// The relays for clients in containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub containers: Option<ClientListener>,
+}
+
+/// One relay in front of the Kafka port of each node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientListener {
+    pub address: Ipv4Addr,
+    /// The host that responses name.
+    pub host: String,
+    /// Node 1 first. Empty until the ports are reserved.
+    pub ports: Vec<u16>,
+}
+
+impl ClientListener {
+    pub fn on(address: Ipv4Addr) -> Self {
+        Self {
+            address,
+            host: address.to_string(),
+            ports: Vec::new(),
+        }
+    }
+
+    pub fn bootstrap(&self) -> String {
+        let addresses = self
+            .ports
+            .iter()
+            .map(|port| format!("{}:{port}", self.host));
+        addresses.collect::<Vec<_>>().join(",")
+    }
 }
 
 impl ClusterSpec {
+    pub fn bootstrap(&self) -> String {
+        let relays = self.client_links.as_ref();
+        relays.map_or_else(|| self.ports.bootstrap(), ClientListener::bootstrap)
+    }
+
+    /// The port on 127.0.0.1 at which clients reach a node.
+    pub fn advertised_port(&self, node: NodeId) -> u16 {
+        let relays = self.client_links.as_ref();
+        relays.map_or(self.ports.of(node).kafka, |it| it.ports[node.position()])
+    }
+
     pub fn nodes(&self) -> usize {
         self.ports.0.len()
     }

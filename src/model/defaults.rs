@@ -103,6 +103,14 @@ pub const FAULT_COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 pub const SCENARIO_MESSAGES: u64 = 1_000;
 /// Bytes of each value in a scenario, about the size of a small JSON event.
 pub const SCENARIO_SIZE: u32 = 512;
+/// The setting of `--like kafka`: Apache Kafka's default `broker.session.timeout.ms`.
+pub const LIKE_KAFKA: &str = "election.delay.ms=9000";
+/// Time between two faults of `run --faults`. Clients wait up to a second before they reconnect.
+pub const BETWEEN_FAULTS: Duration = Duration::from_secs(2);
+/// Duration of `--faults long-outage`: longer than the default request timeout of Kafka's clients.
+pub const LONG_OUTAGE: Duration = Duration::from_secs(35);
+/// A group with lag that has not fetched for this long after a fault counts as stuck.
+pub const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// Duration of `scenario chaos` without `--for`: about eight rounds of faults.
 pub const CHAOS_LASTS: Duration = Duration::from_secs(30);
 

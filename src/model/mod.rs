@@ -19,7 +19,7 @@ mod status;
 pub mod template;
 
 pub use bug::Bug;
-pub use cluster::{ClusterSpec, NodePorts, PortPlan, Service};
+pub use cluster::{ClientListener, ClusterSpec, NodePorts, PortPlan, Service};
 pub use duration::{DurationError, parse_duration, show_duration};
 pub use engine::Engine;
 pub use ids::{BootId, ClusterId, GroupId, NodeId, TopicId};

@@ -32,6 +32,9 @@ pub struct NodeSpec {
     /// `None` if the node is started by hand, for example in a debugger.
     pub parent_pid: Option<u32>,
     pub ports: NodePorts,
+    /// The port that this node advertises for itself, if it is not its Kafka port.
+    #[serde(default)]
+    pub advertised_port: Option<u16>,
     /// All other nodes. A cluster never gains or loses nodes.
     pub peers: Vec<Peer>,
     /// An absolute path.
@@ -56,7 +59,7 @@ impl NodeSpec {
     /// The advertised Kafka port of a node; `None` if the node is not in this cluster.
     pub fn kafka_port(&self, node: NodeId) -> Option<u16> {
         if node == self.node {
-            return Some(self.ports.kafka);
+            return Some(self.advertised_port.unwrap_or(self.ports.kafka));
         }
         self.peers
             .iter()

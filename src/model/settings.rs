@@ -1,6 +1,7 @@
 //! The settings of `--set KEY=VALUE`. A setting that Kafka also has as a config uses Kafka's name.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +45,7 @@ const KEYS: &[(&str, AllowedValues)] = &[
     #[cfg(feature = "planted-bugs")]
     ("bug", AllowedValues::PlantedBug),
     ("default.replication.factor", Between(1, 100)),
+    ("election.delay.ms", Between(0, 30_000)),
     (
         "group.initial.rebalance.delay.ms",
         Between(0, i32::MAX as i64),
@@ -185,6 +187,11 @@ impl Settings {
     /// Whether partitions return to their preferred leaders.
     pub fn auto_leader_rebalance(&self) -> bool {
         self.flag("auto.leader.rebalance.enable", true)
+    }
+
+    /// How long replicas wait before they replace a leader that has failed.
+    pub fn election_delay(&self) -> Duration {
+        Duration::from_millis(self.number("election.delay.ms", 0))
     }
 
     pub fn search_default(&self) -> bool {

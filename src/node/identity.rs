@@ -200,6 +200,7 @@ mod tests {
             secret: String::new(),
             node: NodeId(node),
             parent_pid: None,
+            advertised_port: None,
             ports: NodePorts {
                 kafka: 1,
                 raft: 2,

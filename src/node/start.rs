@@ -218,7 +218,13 @@ async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
         leader_lost: cluster.events.leader_lost.subscribe(),
     };
     let gossip = cluster.context.gossip.clone();
-    tasks.spawn(run_elections(gossip, cluster.groups.clone(), triggers));
+    let delay = cluster.spec().settings.election_delay();
+    tasks.spawn(run_elections(
+        gossip,
+        cluster.groups.clone(),
+        triggers,
+        delay,
+    ));
     tasks.spawn(run_recovery(cluster.clone()));
     tasks.spawn(reconcile_replicas(cluster.clone()));
     tasks.spawn(run_node_maintenance(cluster.clone(), ticks, noop_term));

@@ -1,12 +1,13 @@
 //! Leases all ports of a plan for one supervisor, until the lease is dropped.
 
 use std::io;
+use std::net::Ipv4Addr;
 
 use socket2::Socket;
 
 use super::holder::{PortHolder, holder_of};
 use super::locks::{LockAttempt, LockError, PortLock, PortLocks};
-use super::loopback::{Family, families, families_of, probe, reserve};
+use super::loopback::{BindError, Family, families, families_of, probe, reserve, reserve_address};
 use super::plan::PlanError;
 use crate::model::{NodeId, PortPlan, Service};
 
@@ -53,6 +54,7 @@ pub enum LeaseError {
 pub struct PortLease {
     plan: PortPlan,
     reserved: Vec<ReservedPort>,
+    relays: Vec<Socket>,
 }
 
 /// A port with its lock and its bound sockets. The field order matters: the sockets are dropped
@@ -66,6 +68,22 @@ struct ReservedPort {
 impl PortLease {
     pub fn plan(&self) -> &PortPlan {
         &self.plan
+    }
+
+    /// Reserves a port for a relay in front of each node. It has the number of the node's Kafka port,
+    /// except on 127.0.0.1, where the kernel chooses one.
+    pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
+        let ports = self.plan.0.iter().map(|node| {
+            let wanted = if ip == Ipv4Addr::LOCALHOST {
+                0
+            } else {
+                node.kafka
+            };
+            let (socket, port) = reserve_address(ip, wanted)?;
+            self.relays.push(socket);
+            Ok(port)
+        });
+        ports.collect()
     }
 
     /// Lets another engine bind the ports. Java and most other servers set SO_REUSEADDR but not
@@ -95,6 +113,7 @@ pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError>
     Ok(PortLease {
         plan,
         reserved: reserved?,
+        relays: Vec::new(),
     })
 }
 

@@ -1,6 +1,6 @@
 //! Loopback sockets: checks and reserves ports, and creates the listeners of a node.
 //!
-//! Only 127.0.0.1 and `[::1]` are ever bound.
+//! Only 127.0.0.1 and `[::1]` are bound, unless the user asks for a listener for containers.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -71,7 +71,16 @@ pub fn families_of(service: Service, available: &[Family]) -> &[Family] {
 /// Must be called within a tokio runtime. Only processes of the supervisor's user can bind a
 /// reserved port.
 pub fn bind_listener(port: u16, family: Family) -> Result<TcpListener, BindError> {
-    let address = family.address(port);
+    bind_address(family.address(port))
+}
+
+/// Like [`bind_listener`], for any address of this machine.
+pub fn bind_address(address: SocketAddr) -> Result<TcpListener, BindError> {
+    let family = if address.is_ipv4() {
+        Family::V4
+    } else {
+        Family::V6
+    };
     listen_as_owner(family, address)
         .and_then(|socket| TcpListener::from_std(socket.into()))
         .map_err(|source| BindError { address, source })
@@ -117,6 +126,21 @@ pub fn reserve(port: u16, family: Family) -> io::Result<Socket> {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => reserve_over(port, family),
         bound => bound.map(|()| socket),
     }
+}
+
+/// Reserves a port for a relay, and returns its number. With port 0 the kernel chooses.
+pub fn reserve_address(ip: Ipv4Addr, port: u16) -> Result<(Socket, u16), BindError> {
+    let address = SocketAddr::from((ip, port));
+    let reserve = || {
+        let socket = socket(Family::V4)?;
+        socket.set_reuse_address(port != 0)?;
+        socket.bind(&address.into())?;
+        // After the bind, so that no other socket has this port.
+        socket.set_reuse_port(true)?;
+        let bound = socket.local_addr()?.as_socket();
+        Ok((socket, bound.map_or(port, |bound| bound.port())))
+    };
+    reserve().map_err(|source| BindError { address, source })
 }
 
 /// Reserves a port on which a stopped server has connections in TIME_WAIT. With SO_REUSEPORT alone,

@@ -26,5 +26,7 @@ pub use acquire::{AcquiredPorts, PlanPolicy, acquire};
 pub use holder::{PortHolder, holder_of};
 pub use lease::{LeaseError, PortLease, PortTaken, find_taken, lease};
 pub use locks::{LockError, PortLocks, create_private};
-pub use loopback::{ACCEPT_PAUSE, Family, accept, bind_listener, bind_loopback, families};
+pub use loopback::{
+    ACCEPT_PAUSE, BindError, Family, accept, bind_address, bind_listener, bind_loopback, families,
+};
 pub use plan::{PortLayout, SearchPortUse, plan};

@@ -3,6 +3,7 @@
 //! Scenarios reach a cluster only through its client ports and the supervisor's commands. So this
 //! module uses `supervisor` and `client`, never `node`.
 
+pub mod application;
 pub mod bench;
 pub mod catalogue;
 pub mod checker;

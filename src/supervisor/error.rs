@@ -82,6 +82,7 @@ pub enum Problem {
     InvalidFault,
     TooManyFaults,
     NoRelays,
+    NoClientLinks,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]

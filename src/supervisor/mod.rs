@@ -14,6 +14,7 @@
 //! ```
 
 mod actor;
+mod clients;
 mod control;
 mod engine;
 mod error;
@@ -28,6 +29,8 @@ mod status;
 mod tests;
 
 pub use actor::SupervisorExit;
+pub use clients::fault::{ClientEffect, ClientFault, FaultApi, RequestFilter};
+pub use clients::traffic;
 pub use control::client::{ClusterEvents, ClusterHandle, FaultGuard, locate, wipe};
 pub use control::election::leader_for;
 pub use control::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
@@ -40,7 +43,8 @@ pub use process::launcher::{
 };
 pub use process::log_tail::{escape, is_error, last_line};
 pub use process::spawn::{
-    ExitWatcher, Spawner, StdoutTarget, exec_engine, shell_command, user_command,
+    ExitWatcher, ProcessGroup, Spawner, StdoutTarget, exec_engine, send_to_group, shell_command,
+    user_command,
 };
 pub use process::{exit::LastErrors, exit::ProcessExit, termination_signals::TerminationSignals};
 pub use run::supervise;

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::actor::{Event, Supervisor, SupervisorExit};
+use super::clients::ClientRelays;
 use super::control::server::ControlSocket;
 use super::event::ClusterEvent;
 use super::network::Relays;
@@ -89,9 +90,10 @@ pub async fn run(
     let relays =
         (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine));
     let relays = relays.transpose().map_err(system("start the relays"))?;
+    let clients = ClientRelays::start(&prepared.spec).map_err(system("start the relays"))?;
     let supervisor = Supervisor::new(
         prepared,
-        relays,
+        (relays, clients),
         spawner,
         (request, began),
         cluster_events.clone(),

@@ -92,6 +92,9 @@ pub struct ClusterStatus {
     pub phases: Vec<CompletedPhase>,
     /// The bootstrap servers for Kafka clients.
     pub bootstrap: String,
+    /// The same for clients in containers; absent without `--listen-containers`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_bootstrap: Option<String>,
     /// Sorted by id.
     pub nodes: Vec<NodeView>,
     /// The injected faults that are active.
@@ -155,7 +158,7 @@ pub struct NodePartitionStats {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FaultView {
-    /// The number of a network fault; `None` for a fault of a process.
+    /// The number of a fault between nodes; `None` for other faults.
     pub id: Option<u64>,
     /// The fault in words: `cut node-1..node-2`, `pause node-3`.
     pub fault: String,

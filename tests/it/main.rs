@@ -4,8 +4,10 @@
 
 mod advice;
 mod alter_topics;
+mod application;
 #[cfg(feature = "planted-bugs")]
 mod bugs;
+mod client_links;
 mod cluster;
 mod compaction;
 mod consume;

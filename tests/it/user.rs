@@ -55,7 +55,7 @@ impl User {
         clippy::disallowed_methods,
         reason = "tests are users, and users spawn us"
     )]
-    fn command(&self, words: &[&str]) -> Command {
+    pub(crate) fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("chronik-dev"));
         command
             .args(words)

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::user::User;
 
 /// All commands and subcommands.
-const COMMANDS: [&str; 41] = [
+const COMMANDS: [&str; 45] = [
     "up",
     "down",
     "status",
@@ -31,10 +31,14 @@ const COMMANDS: [&str; 41] = [
     "net partition",
     "net cut",
     "net slow",
+    "net reset",
+    "net lose-response",
+    "net fail",
     "net heal",
     "faults",
     "env",
     "run",
+    "verdict",
     "scenario",
     "compare",
     "engine",

@@ -9,6 +9,7 @@ use nix::sys::resource::{Resource, getrlimit};
 
 use super::disk;
 use crate::cli::advice::{command, for_port};
+use crate::cli::client_options::{CONTAINER_HOST, container_bridge};
 use crate::model::defaults::{MAX_CONNECTIONS, MAX_PARTITIONS, MAX_RELAYED_NODES, MAX_SOCKET_PATH};
 use crate::model::{NodeId, PortPlan};
 use crate::ports::{self, Family};
@@ -104,8 +105,20 @@ pub fn examine(user_dirs: &UserDirs, plan: &PortPlan, of: PortPlanOwner<'_>) -> 
         PortPlanOwner::New => findings.extend(port_plan(user_dirs, plan, None)),
     }
     findings.extend(disk::examine(&disks(user_dirs)));
+    findings.push(containers());
     findings.extend(leftovers(user_dirs));
     findings
+}
+
+fn containers() -> Finding {
+    let text = match container_bridge() {
+        Some((name, address)) => format!(
+            "`up --listen-containers` listens on {address} ({name}); on Linux, start containers with \
+             --add-host {CONTAINER_HOST}:host-gateway"
+        ),
+        None => "no bridge of Docker or Podman; `up --listen-containers` needs an address".into(),
+    };
+    Finding::good("containers", text)
 }
 
 /// All nodes that exited unexpectedly and all partitions without a leader, in all running clusters

@@ -24,6 +24,12 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
         status.nodes.len(),
         status.bootstrap
     )];
+    parts.extend(
+        status
+            .container_bootstrap
+            .iter()
+            .map(|it| format!("from containers {it}")),
+    );
     parts.push(nodes(status, style));
     let faults = status.faults.iter().map(|fault| {
         let ends = ends(&status.cluster, fault);

@@ -163,6 +163,17 @@ impl Campaign {
         self.decide_at = Some(pause + POSITION_TIMEOUT);
     }
 
+    /// Postpones the first election after the failure of a leader. Must be called before
+    /// [`Self::start_exchange`].
+    pub fn delay(&mut self, now: Instant, view: &VoterView<'_>, delay: Duration) {
+        if !delay.is_zero()
+            && self.decide_at.is_none()
+            && matches!(view.leader, LastLeader::Running(_))
+        {
+            self.hold_until = Some(now + delay);
+        }
+    }
+
     /// Sets the time limit for the log positions of the other voters. The election task calls this
     /// when this node itself has noticed the loss of the leader.
     pub fn start_exchange(&mut self, now: Instant, view: &VoterView<'_>) {

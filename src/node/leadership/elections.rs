@@ -51,12 +51,14 @@ pub async fn run_elections(
     gossip: GossipSender,
     groups: RaftGroups,
     mut triggers: ElectionTriggers,
+    delay: Duration,
 ) {
     let (mut leaders, mut started) = (gossip.leaders.watch(), groups.watch());
     let mut elections = ElectionTask {
         peers: gossip.links.peers(),
         gossip,
         groups,
+        delay,
         campaigns: HashMap::new(),
         unconfirmed: HashMap::new(),
     };
@@ -111,6 +113,8 @@ fn pause_after(round: Duration) -> Duration {
 }
 
 struct ElectionTask {
+    /// The setting `election.delay.ms`.
+    delay: Duration,
     gossip: GossipSender,
     groups: RaftGroups,
     peers: watch::Receiver<PeerTable>,
@@ -170,7 +174,9 @@ impl ElectionTask {
                 continue;
             }
             let confirmed_term = self.confirmed_term(&group);
+            let delay = self.delay;
             let campaign = self.campaign(id, now);
+            campaign.delay(now, &view, delay);
             campaign.start_exchange(now, &view);
             campaign.back_off(status.term, confirmed_term, now, rand::random());
             campaign.decide(now, &view, end, rand::random());

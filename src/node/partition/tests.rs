@@ -49,6 +49,7 @@ fn spec(directory: &Path) -> NodeSpec {
         secret: "00".repeat(32),
         node: ME,
         parent_pid: None,
+        advertised_port: None,
         ports: NodePorts {
             kafka: 0,
             raft: 0,

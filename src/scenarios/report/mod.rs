@@ -18,7 +18,7 @@ mod text;
 mod timeline_data;
 
 pub use directory::{NodeFiles, create_history, keep, write};
-pub use html::html;
+pub use html::{application_html, html};
 pub use json::{data, full};
 pub use junit::junit;
 pub use model::{Conclusion, Report, RunReport, ScenarioReport, SkippedScenario};

@@ -54,10 +54,7 @@ pub fn read(data: PartitionData, bounds: Bounds, run: u64, hash: u64) -> Fetched
         next: bounds.from,
         hash,
     };
-    let mut aborted = AbortedBatches {
-        transactions: data.aborted_transactions.unwrap_or_default(),
-        producers: BTreeSet::new(),
-    };
+    let mut aborted = AbortedBatches::new(data.aborted_transactions);
     for batch in Batches::new(data.records.unwrap_or_default()) {
         if fetched.next >= bounds.to {
             break;
@@ -72,7 +69,7 @@ pub fn read(data: PartitionData, bounds: Bounds, run: u64, hash: u64) -> Fetched
 }
 
 /// Finds the batches of aborted transactions, as every consumer with `read_committed` does.
-struct AbortedBatches {
+pub struct AbortedBatches {
     /// The aborted transactions that begin later in the response.
     transactions: Vec<AbortedTransaction>,
     /// The producers whose current transaction is aborted.
@@ -80,7 +77,14 @@ struct AbortedBatches {
 }
 
 impl AbortedBatches {
-    fn has(&mut self, batch: &Bytes) -> bool {
+    pub fn new(transactions: Option<Vec<AbortedTransaction>>) -> Self {
+        Self {
+            transactions: transactions.unwrap_or_default(),
+            producers: BTreeSet::new(),
+        }
+    }
+
+    pub fn has(&mut self, batch: &Bytes) -> bool {
         let Ok(header) = BatchHeader::parse(batch) else {
             return false;
         };

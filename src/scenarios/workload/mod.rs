@@ -51,6 +51,7 @@ use processor::{KeepOpen, Processor};
 use route::{ATTEMPT_TIMEOUT, BrokerRotation};
 use session::ProcessorConfig;
 
+pub use contents::{AbortedBatches, fetched};
 pub use member::{committed_offsets, group_of};
 pub use metadata_observer::{Leaders, seen as metadata_seen};
 pub use recorder::{HistorySink, ProgressSnapshot, Recorder};

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::node_entry::ProcessFault;
 use super::{Supervisor, SupervisorExit};
 use crate::model::NodeId;
+use crate::supervisor::clients::{fault::ClientFault, no_client_links};
 
 use crate::supervisor::control::NodeAction;
 use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
@@ -34,6 +35,8 @@ pub enum Command {
     },
     /// Inject a network fault, which ends after the given time or with [`Self::Heal`].
     Break(Fault, Option<Duration>),
+    /// The same between clients and nodes.
+    BreakClients(ClientFault, Option<Duration>),
     /// End all network faults.
     Heal,
     /// Stop the cluster.
@@ -57,7 +60,18 @@ impl Supervisor {
                 return nodes.iter().try_for_each(|node| self.act(*node, fault));
             }
             Command::Break(fault, lasting) => return self.break_links(fault, lasting),
+            Command::BreakClients(fault, lasting) => {
+                let clients = self
+                    .clients
+                    .as_ref()
+                    .ok_or_else(|| no_client_links(&self.spec.name))?;
+                let injected = clients.apply(fault, lasting);
+                return injected.map_err(|error| self.refused(&error));
+            }
             Command::Heal => {
+                if let Some(clients) = &self.clients {
+                    clients.end_faults(|_| true);
+                }
                 if let Some(relays) = &mut self.relays {
                     relays.heal_all();
                 }
@@ -167,13 +181,15 @@ impl Supervisor {
             Some(relays) => relays.apply(fault, lasting).map(drop),
             None => Err(FaultError::NoRelays),
         };
-        injected.map_err(|error| {
-            let (code, problem) = match error {
-                FaultError::NoRelays => (ControlErrorCode::Precondition, Problem::NoRelays),
-                FaultError::TooMany(_) => (ControlErrorCode::Precondition, Problem::TooManyFaults),
-                _ => (ControlErrorCode::Usage, Problem::InvalidFault),
-            };
-            ControlError::of(code, &error).with_problem(&self.spec.name, problem)
-        })
+        injected.map_err(|error| self.refused(&error))
+    }
+
+    fn refused(&self, error: &FaultError) -> ControlError {
+        let (code, problem) = match error {
+            FaultError::NoRelays => (ControlErrorCode::Precondition, Problem::NoRelays),
+            FaultError::TooMany(_) => (ControlErrorCode::Precondition, Problem::TooManyFaults),
+            _ => (ControlErrorCode::Usage, Problem::InvalidFault),
+        };
+        ControlError::of(code, error).with_problem(&self.spec.name, problem)
     }
 }

@@ -19,6 +19,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use super::clients::ClientRelays;
 use super::control::server::ControlContext;
 use super::engine::poll::PolledState;
 use super::error::ControlError;
@@ -31,7 +32,7 @@ use super::startup::prepare::PreparedCluster;
 use super::startup::request::LaunchRequest;
 use super::state_dir::{ClaimedDir, DirectoryError};
 use super::status::{ClusterState, ClusterStatus, CompletedPhase, FaultView, NodeView};
-use crate::model::{ClusterSpec, NodeId, NodeReport};
+use crate::model::{ClientListener, ClusterSpec, NodeId, NodeReport};
 use crate::ports::PortLease;
 
 pub use actions::Command;
@@ -97,6 +98,7 @@ pub struct Supervisor {
     claimed: ClaimedDir,
     _lease: PortLease,
     relays: Option<Relays>,
+    clients: Option<ClientRelays>,
     spawner: Spawner,
     nodes: Vec<NodeEntry>,
     /// `None` once the cluster is ready or is stopping.
@@ -119,7 +121,7 @@ pub struct Supervisor {
 impl Supervisor {
     pub fn new(
         prepared: PreparedCluster,
-        relays: Option<Relays>,
+        (relays, clients): (Option<Relays>, Option<ClientRelays>),
         spawner: Spawner,
         (request, began): (&LaunchRequest, Instant),
         cluster_events: broadcast::Sender<ClusterEvent>,
@@ -140,6 +142,7 @@ impl Supervisor {
             _lease: prepared.lease,
             spec,
             relays,
+            clients,
             spawner,
             events,
             inbox,
@@ -152,6 +155,8 @@ impl Supervisor {
     pub fn context(&self) -> ControlContext {
         ControlContext {
             engine: self.spec.engine.clone(),
+            election_delay: self.spec.settings.election_delay(),
+            traffic: self.clients.as_ref().map(ClientRelays::recorder),
             events: self.events.clone(),
             status: self.status.subscribe(),
             cluster_events: self.cluster_events.clone(),
@@ -224,7 +229,12 @@ impl Supervisor {
     }
 
     fn publish(&self) {
-        self.status.send_replace(Arc::new(self.status()));
+        let status = self.status();
+        if let Some(clients) = &self.clients {
+            let faults: Vec<&str> = status.faults.iter().map(|it| it.fault.as_str()).collect();
+            clients.recorder().lock().set_faults(&faults);
+        }
+        self.status.send_replace(Arc::new(status));
     }
 
     fn status(&self) -> ClusterStatus {
@@ -239,7 +249,8 @@ impl Supervisor {
             term: self.leader.map(|(_, term)| term),
             took_ms: self.took.map(|took| took.as_secs_f64() * 1e3),
             phases: self.phases.clone(),
-            bootstrap: self.spec.ports.bootstrap(),
+            bootstrap: self.spec.bootstrap(),
+            container_bootstrap: self.spec.containers.as_ref().map(ClientListener::bootstrap),
             nodes,
             faults: self.faults(),
             leaderless_partitions: Vec::new(),
@@ -284,7 +295,9 @@ impl Supervisor {
             let ends_at = active.until.map(|until| now + left(until));
             view(Some(active.id.0), active.fault.to_string(), ends_at)
         });
-        processes.chain(links).collect()
+        let clients = self.clients.iter().flat_map(ClientRelays::faults);
+        let clients = clients.map(|active| view(None, active.fault.to_string(), active.until));
+        processes.chain(links).chain(clients).collect()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Starts nodes, and handles their reports, probe results and exits.
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::node_entry::ProcessFault;
 use super::{Event, NodeEvent, Supervisor};
@@ -76,6 +76,13 @@ impl Supervisor {
             Engine::External(_) => self.spawner.engine(&dir.node_spec(node), log),
         };
         let process = process.map_err(|source| SpawnError::Spawn { node, source })?;
+        if let Some(clients) = &mut self.clients {
+            let listening = clients.listen(node, self.spec.ports.of(node).kafka);
+            listening.map_err(|error| SpawnError::Spawn {
+                node,
+                source: std::io::Error::other(error),
+            })?;
+        }
         let pid = process.pid();
         let pid = pid.expect("a process that was just spawned is not reaped");
         let (commands, queue) = mpsc::channel(MAX_COMMANDS);
@@ -106,7 +113,7 @@ impl Supervisor {
             Peer {
                 id,
                 dial: relay.unwrap_or_else(|| ([127, 0, 0, 1], ports.raft).into()),
-                kafka_port: ports.kafka,
+                kafka_port: self.spec.advertised_port(id),
             }
         };
         let peers = self.spec.node_ids().filter(|peer| *peer != node);
@@ -117,6 +124,7 @@ impl Supervisor {
             node,
             parent_pid: Some(std::process::id()),
             ports: self.spec.ports.of(node),
+            advertised_port: Some(self.spec.advertised_port(node)),
             peers: peers.map(peer).collect(),
             data_dir: self.claimed.dir().node_data(node),
             settings: self.spec.settings.clone(),
@@ -196,6 +204,9 @@ impl Supervisor {
     }
 
     fn on_exit(&mut self, node: NodeId, exit: ProcessExit) {
+        if let Some(clients) = &mut self.clients {
+            clients.close(node);
+        }
         let unasked = self.nodes[node.position()].on_exit(exit);
         self.emit(ClusterEvent::NodeExited {
             node,
@@ -211,8 +222,15 @@ impl Supervisor {
 
     /// Sends an event for every change of the network faults.
     pub fn watch_faults(&mut self) {
-        let Some(relays) = &self.relays else { return };
-        let mut faults = relays.watch();
+        if let Some(relays) = &self.relays {
+            self.forward_changes(relays.watch());
+        }
+        if let Some(clients) = &self.clients {
+            self.forward_changes(clients.watch());
+        }
+    }
+
+    fn forward_changes<T: Send + Sync + 'static>(&mut self, mut faults: watch::Receiver<T>) {
         let events = self.events.clone();
         self.tasks.spawn(async move {
             while faults.changed().await.is_ok() {

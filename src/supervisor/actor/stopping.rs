@@ -8,6 +8,7 @@ use super::readiness::ClusterStart;
 use super::{Supervisor, SupervisorExit};
 use crate::model::NodeId;
 use crate::model::defaults::STOP_GRACE;
+use crate::supervisor::clients::ClientRelays;
 use crate::supervisor::error::{ControlError, ControlErrorCode};
 use crate::supervisor::event::ClusterEvent;
 use crate::supervisor::process::task::ProcessCommand;
@@ -74,7 +75,12 @@ impl Supervisor {
         let kills = self.nodes.iter().filter_map(NodeEntry::kill_at);
         let faults = self.nodes.iter().filter_map(|node| node.fault?.until);
         let start = self.start.as_ref().map(ClusterStart::deadline);
-        kills.chain(faults).chain(start).min()
+        let clients = self.clients.iter().flat_map(ClientRelays::faults);
+        kills
+            .chain(faults)
+            .chain(clients.filter_map(|it| it.until))
+            .chain(start)
+            .min()
     }
 
     /// Kills nodes after their grace period, reverts timed faults, and ends a start that takes too
@@ -87,6 +93,9 @@ impl Supervisor {
             }
         }
         self.revert_faults(now);
+        if let Some(clients) = &self.clients {
+            clients.end_faults(|it| it.until.is_some_and(|until| until <= now));
+        }
         let start = self.start.as_ref();
         if start.is_some_and(|start| start.deadline() <= now) {
             self.fail_by_timeout();

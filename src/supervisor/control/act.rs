@@ -40,13 +40,22 @@ pub async fn act(
     let began = Instant::now();
     let election = ElectionMeasurement::expected(group, old_leader, request, &nodes, &before);
     let status = context.status.clone();
-    let elected = election.watch(status, began, context.engine.progress_within());
+    let elected = election.watch(
+        status,
+        began,
+        context.engine.progress_within() + context.election_delay,
+    );
     let work = async {
         apply(context, request, &nodes).await?;
         Ok::<_, ControlError>(began.elapsed())
     };
     let (took, elected) = tokio::join!(work, elected);
     warnings.extend(elected.warning);
+    if let (Some(traffic), Some(after), Some(old)) = (&context.traffic, elected.after, old_leader) {
+        traffic
+            .lock()
+            .note_election(&format!("{} {old}", request.action), after);
+    }
     Ok(ActionResult {
         nodes: affected,
         took_ms: took?.as_secs_f64() * 1e3,

@@ -18,6 +18,7 @@ use super::{ActionRequest, ActionResult, NodeAction, Request, Response};
 use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
 use crate::model::{ClusterSpec, NodeId};
 use crate::supervisor::actor::Command;
+use crate::supervisor::clients::fault::ClientFault;
 use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
 use crate::supervisor::event::ClusterEvent;
 use crate::supervisor::network::{Fault, link_probe};
@@ -26,6 +27,7 @@ use crate::supervisor::state_dir::name::ClusterName;
 use crate::supervisor::state_dir::user_dirs::UserDirs;
 use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
 use crate::supervisor::status::ClusterStatus;
+use crate::supervisor::traffic::{Activity, Traffic};
 
 /// How long a new supervisor may take to bind its socket.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -147,6 +149,37 @@ impl ClusterHandle {
     ) -> Result<(), ControlError> {
         let request = Request::Command(Command::Break(fault, lasting));
         self.request(&request, READY_TIMEOUT).await
+    }
+
+    /// Like [`Self::break_links`], between clients and nodes.
+    pub async fn break_client_links(
+        &self,
+        fault: ClientFault,
+        lasting: Option<Duration>,
+    ) -> Result<(), ControlError> {
+        let request = Request::Command(Command::BreakClients(fault, lasting));
+        self.request(&request, ANSWER_WITHIN).await
+    }
+
+    pub async fn activity(&self) -> Result<Activity, ControlError> {
+        self.request(&Request::Activity, ANSWER_WITHIN).await
+    }
+
+    pub async fn note_application_kill(&self) -> Result<(), ControlError> {
+        self.request(&Request::ApplicationKilled, ANSWER_WITHIN)
+            .await
+    }
+
+    /// Everything that the relays have recorded of the clients.
+    pub async fn traffic(&self) -> Result<Traffic, ControlError> {
+        let path: PathBuf = self.request(&Request::Traffic, READY_TIMEOUT).await?;
+        let read = async {
+            let bytes = tokio::fs::read(&path).await?;
+            tokio::fs::remove_file(&path).await?;
+            rmp_serde::from_slice(&bytes).map_err(io::Error::other)
+        };
+        read.await
+            .map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))
     }
 
     /// Ends all network faults.

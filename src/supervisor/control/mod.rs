@@ -112,6 +112,13 @@ pub enum Request {
     Command(Command),
     /// Returns a [`ClusterStatus`](super::status::ClusterStatus) when the cluster is ready.
     WaitReady { timeout: Duration },
+    /// Returns the [`Activity`](super::traffic::Activity) of the clients.
+    Activity,
+    /// Writes the [`Traffic`](super::traffic::Traffic) to a new file, and returns its path. It is too
+    /// large for a response.
+    Traffic,
+    /// Adds a kill of the user's application to the faults of the traffic.
+    ApplicationKilled,
     /// Returns every [`ClusterEvent`](super::event::ClusterEvent) from now on.
     Subscribe,
     /// Revert all faults when this connection is closed, unless [`Self::Release`] was sent before.

@@ -24,6 +24,7 @@ use super::{ActionRequest, NodeAction, Request, Response, act, probe};
 use crate::model::{Engine, show_duration};
 use crate::ports::ACCEPT_PAUSE;
 use crate::supervisor::actor::{Command, Event};
+use crate::supervisor::clients::{no_client_links, recorder::SharedRecorder};
 use crate::supervisor::error::{ControlError, ControlErrorCode};
 use crate::supervisor::event::ClusterEvent;
 use crate::supervisor::process::lines::Lines;
@@ -38,6 +39,8 @@ const WRITE_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct ControlContext {
     pub engine: Engine,
+    pub election_delay: Duration,
+    pub traffic: Option<SharedRecorder>,
     pub events: mpsc::Sender<Event>,
     pub status: watch::Receiver<Arc<ClusterStatus>>,
     pub cluster_events: broadcast::Sender<ClusterEvent>,
@@ -149,6 +152,12 @@ impl Client {
             Request::Act(request) => Ok(json!(act::act(context, &request).await?)),
             Request::Command(command) => Ok(json!(context.command(command).await?)),
             Request::WaitReady { timeout } => Ok(json!(context.wait_ready(timeout).await?)),
+            Request::Activity => Ok(json!(context.traffic()?.lock().activity())),
+            Request::Traffic => Ok(json!(context.write_traffic().await?)),
+            Request::ApplicationKilled => {
+                context.traffic()?.lock().note_application_kill();
+                Ok(Value::Null)
+            }
             Request::Guard | Request::Release => {
                 self.guarded = request == Request::Guard;
                 Ok(Value::Null)
@@ -196,6 +205,33 @@ impl ControlContext {
             };
             drop(act::act(self, &request).await);
         }
+    }
+
+    fn traffic(&self) -> Result<&SharedRecorder, ControlError> {
+        let traffic = self.traffic.as_ref();
+        traffic.ok_or_else(|| no_client_links(&self.status.borrow().cluster))
+    }
+
+    async fn write_traffic(&self) -> Result<String, ControlError> {
+        let recorder = self.traffic()?.clone();
+        let path = format!(
+            "{}/traffic-{:08x}",
+            self.status.borrow().directory,
+            rand::random::<u32>()
+        );
+        let written = tokio::task::spawn_blocking(move || {
+            let traffic = recorder.lock().snapshot();
+            let bytes = rmp_serde::to_vec(&traffic).expect("traffic is plain data");
+            if let Err(error) = std::fs::write(&path, bytes) {
+                drop(std::fs::remove_file(&path));
+                return Err(ControlError::new(
+                    ControlErrorCode::Precondition,
+                    format!("cannot write {path}: {error}"),
+                ));
+            }
+            Ok(path)
+        });
+        written.await.map_err(|_| Self::closed())?
     }
 
     pub fn current(&self) -> ClusterStatus {
@@ -284,6 +320,8 @@ mod tests {
         let (view, seen) = watch::channel(picture(&[]));
         let context = ControlContext {
             engine: Engine::Own,
+            election_delay: Duration::ZERO,
+            traffic: None,
             events: mpsc::channel(1).0,
             status: seen,
             cluster_events: broadcast::channel(1).0,

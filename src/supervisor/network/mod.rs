@@ -41,11 +41,11 @@ use tokio::time::{Instant, sleep_until};
 
 use edge::{Relay, RelayControl};
 use fault::LinkFault;
-pub use fault::{ActiveFault, Fault, FaultError, FaultId};
+pub use fault::{ActiveFault, Fault, FaultError, FaultId, MAX_DELAY};
 
 use crate::model::{Engine, NodeId, PortPlan};
 
-const MAX_FAULTS: usize = 64;
+pub const MAX_FAULTS: usize = 64;
 
 /// The node that dials, and the node that is dialled.
 type Edge = (NodeId, NodeId);
@@ -66,7 +66,7 @@ pub struct Relays {
 /// A runtime of the relays, with its own thread. If other tasks shared the thread, one that waits
 /// for a disk or a node would stall all connections of the cluster.
 #[derive(Debug)]
-struct RelayRuntime(Option<Runtime>);
+pub struct RelayRuntime(Option<Runtime>);
 
 /// The runtimes of the relays. The listeners, the timers of the faults and the ping connections run
 /// on the first, all other connections on the second.
@@ -191,7 +191,7 @@ fn routes(plan: &PortPlan, engine: &Engine, (from, to): Edge) -> Vec<(SocketAddr
 }
 
 impl RelayRuntime {
-    fn open(thread_name: &str) -> io::Result<Self> {
+    pub fn open(thread_name: &str) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name(thread_name)
@@ -211,7 +211,7 @@ impl RelayRuntime {
         let _ = applied.recv();
     }
 
-    fn handle(&self) -> &Handle {
+    pub fn handle(&self) -> &Handle {
         let runtime = self.0.as_ref();
         runtime.expect("the runtime is taken only on drop").handle()
     }

@@ -220,11 +220,30 @@ pub enum StdoutTarget {
     Stderr,
 }
 
+/// The process group of a user's command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProcessGroup {
+    /// The command can read the terminal, and gets its Ctrl-C.
+    Ours,
+    /// All processes of the command can be signalled together. It has no stdin, because reading the
+    /// terminal would stop it.
+    New,
+}
+
+/// Signals the process group that a child leads. Does nothing if the child was reaped.
+pub fn send_to_group(leader: &Child, signal: Signal) -> io::Result<()> {
+    match leader.id() {
+        Some(pid) => Ok(killpg(Pid::from_raw(pid.cast_signed()), signal)?),
+        None => Ok(()),
+    }
+}
+
 /// Spawns a command of the user on our terminal, with additional environment variables.
 pub fn user_command(
     words: &[OsString],
     environment: &[(&str, String)],
     stdout: StdoutTarget,
+    group: ProcessGroup,
 ) -> io::Result<Child> {
     let (program, arguments) = words
         .split_first()
@@ -234,6 +253,9 @@ pub fn user_command(
         .args(arguments)
         .envs(environment.iter().map(|(key, value)| (key, value)))
         .kill_on_drop(true);
+    if group == ProcessGroup::New {
+        command.process_group(0).stdin(Stdio::null());
+    }
     if stdout == StdoutTarget::Stderr {
         command.stdout(io::stderr());
     }
@@ -248,9 +270,9 @@ impl NodeProcess {
 
     /// Sends a signal. Does nothing if the process was reaped.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        match (&self.group, self.pid()) {
-            (Some(_), Some(pid)) => Ok(killpg(Pid::from_raw(pid.cast_signed()), signal)?),
-            _ => send(&self.child, signal),
+        match self.group {
+            Some(_) => send_to_group(&self.child, signal),
+            None => send(&self.child, signal),
         }
     }
 

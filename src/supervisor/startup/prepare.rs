@@ -5,6 +5,7 @@
 //! [`dry_run`] does the same checks without changing anything (`--dry-run`).
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use tokio::time::{Instant, sleep};
@@ -13,10 +14,12 @@ use super::request::{DataLocation, LaunchRequest, LinkMode};
 use crate::model::defaults::{
     MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE, PORT_BASE,
 };
-use crate::model::{ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service, Settings};
+use crate::model::{
+    ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service, Settings,
+};
 use crate::ports::{
-    self, AcquiredPorts, LeaseError, LockError, PlanPolicy, PortLease, PortLocks, PortTaken,
-    SearchPortUse,
+    self, AcquiredPorts, BindError, LeaseError, LockError, PlanPolicy, PortLease, PortLocks,
+    PortTaken, SearchPortUse,
 };
 use crate::supervisor::state_dir::name::ClusterName;
 use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
@@ -60,6 +63,9 @@ pub enum StartError {
     /// The ports cannot be leased, for another reason than [`Self::PortTaken`].
     #[error(transparent)]
     NodePorts(LeaseError),
+    /// The relays for clients cannot get their ports.
+    #[error(transparent)]
+    ClientPorts(#[from] BindError),
     /// The directory of port locks cannot be used.
     #[error(transparent)]
     Locks(#[from] LockError),
@@ -229,6 +235,18 @@ async fn prepare_spec(
     }
     spec.direct =
         many || request.links == LinkMode::Direct || spec.engine.why_no_relays().is_some();
+    let client_links = request
+        .client_links
+        .then(|| ClientListener::on(Ipv4Addr::LOCALHOST));
+    (spec.client_links, spec.containers) = (client_links, request.containers.clone());
+    for listener in spec.client_links.iter_mut().chain(&mut spec.containers) {
+        listener.ports = lease.reserve_relays(listener.address)?;
+    }
+    notices.extend(
+        spec.containers
+            .iter()
+            .map(|it| format!("containers connect to {}", it.bootstrap())),
+    );
     if stored.as_ref() != Some(&spec) {
         dir.save_spec(&spec)?;
     }
@@ -302,6 +320,8 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
         ports: plan.clone(),
         settings: Settings::default(),
         direct: false,
+        client_links: None,
+        containers: None,
         engine: request.engine.clone().unwrap_or_default(),
         ephemeral: request.home == DataLocation::Ephemeral,
     }

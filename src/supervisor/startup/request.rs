@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::conditions::AwaitedNodes;
-use crate::model::{Engine, Settings, defaults};
+use crate::model::{ClientListener, Engine, Settings, defaults};
 use crate::ports::{PlanPolicy, PortLayout, SearchPortUse};
 use crate::supervisor::state_dir::name::ClusterName;
 
@@ -45,6 +45,9 @@ pub struct LaunchRequest {
     /// Whether the nodes of a new cluster have a search port.
     pub search: SearchPortUse,
     pub links: LinkMode,
+    /// Whether clients connect through relays.
+    pub client_links: bool,
+    pub containers: Option<ClientListener>,
     /// The `--set` values. They override the stored settings of the cluster, and are stored too.
     pub settings: Settings,
     /// Which nodes must be ready before the cluster is READY.
@@ -60,6 +63,8 @@ impl LaunchRequest {
             cluster,
             nodes: None,
             engine: None,
+            client_links: false,
+            containers: None,
             home: DataLocation::Default,
             ports: PlanPolicy::Default,
             search: SearchPortUse::On,

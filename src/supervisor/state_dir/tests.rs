@@ -33,6 +33,8 @@ fn spec(ephemeral: bool) -> ClusterSpec {
         }]),
         settings: Settings::default(),
         direct: false,
+        client_links: None,
+        containers: None,
         engine: crate::model::Engine::Own,
         ephemeral,
     }

@@ -83,6 +83,7 @@ pub fn cluster() -> ClusterStatus {
         leaderless_partitions: Vec::new(),
         direct: false,
         engine: None,
+        container_bootstrap: None,
         ephemeral: false,
         supervisor_pid: 4_000,
         directory: "/d".into(),

@@ -108,6 +108,7 @@ pub fn spec(settings: Settings) -> NodeSpec {
         secret: "00".repeat(32),
         node: NodeId(1),
         parent_pid: None,
+        advertised_port: None,
         ports: NodePorts {
             kafka: 9092,
             raft: 9093,

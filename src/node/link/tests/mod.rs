@@ -71,6 +71,7 @@ impl Plan {
             secret: "0123".repeat(16),
             node,
             parent_pid: None,
+            advertised_port: None,
             ports: NodePorts {
                 kafka: 1,
                 raft: self.ports[&node].port,

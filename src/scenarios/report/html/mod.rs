@@ -3,6 +3,7 @@
 //! `maud` escapes all text, and a content security policy in the page forbids every request. The
 //! page works without JavaScript, which only shows the exact values at the pointer.
 
+mod application;
 mod charts;
 mod timeline;
 
@@ -14,8 +15,23 @@ use crate::scenarios::checker::{Counts, InvariantReport, InvariantResult, Violat
 use crate::scenarios::metrics::{Distribution, Metric, Unit};
 use timeline::{n, timelines};
 
+pub use application::application_html;
+
 pub fn html(report: &Report) -> String {
-    let page = page(report).into_string();
+    let body = html! {
+        (head(report))
+        main {
+            (overview(report))
+            @for scenario in &report.scenarios { (section(scenario)) }
+        }
+        footer { "chronik-dev scenario · seed " code { (report.seed) } }
+        script { (PreEscaped(SCRIPT)) }
+    };
+    document(report.conclusion(), "scenarios", &body)
+}
+
+fn document(conclusion: Conclusion, subject: &str, body: &Markup) -> String {
+    let page = page(conclusion, subject, body).into_string();
     // HTML does not allow control characters.
     page.replace(|c: char| c.is_control() && c != '\n', "")
 }
@@ -26,7 +42,7 @@ const SCRIPT: &str = include_str!("page.js");
 const POLICY: &str =
     "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; base-uri 'none'";
 
-fn page(report: &Report) -> Markup {
+fn page(conclusion: Conclusion, subject: &str, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -35,18 +51,10 @@ fn page(report: &Report) -> Markup {
                 meta http-equiv="Content-Security-Policy" content=(POLICY);
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
-                title { (report.conclusion().word()) " · chronik-dev scenarios" }
+                title { (conclusion.word()) " · chronik-dev " (subject) }
                 style { (PreEscaped(STYLE)) }
             }
-            body {
-                (head(report))
-                main {
-                    (overview(report))
-                    @for scenario in &report.scenarios { (section(scenario)) }
-                }
-                footer { "chronik-dev scenario · seed " code { (report.seed) } }
-                script { (PreEscaped(SCRIPT)) }
-            }
+            body { (body) }
         }
     }
 }

@@ -154,7 +154,7 @@ fn rows(data: &TimelineData, rows: &[TimelineRow], top: f64, axis: Axis) -> Mark
 }
 
 /// Shortens a name to `width`. Keeps the end of the name, which says more than its beginning.
-fn fitting(name: &str, width: f64) -> String {
+pub fn fitting(name: &str, width: f64) -> String {
     let letters = (width / LETTER) as usize;
     let all = name.chars().count();
     if all <= letters {
@@ -288,7 +288,7 @@ impl Axis {
     }
 
     /// About eight round times with their labels.
-    fn ticks(self) -> Vec<(f64, String)> {
+    pub fn ticks(self) -> Vec<(f64, String)> {
         let (from, to) = (self.from.0 as f64, self.to.0 as f64);
         let step = round_step((to - from) / 8.0);
         let first = (from / step).ceil() as u64;

@@ -1,0 +1,187 @@
+//! Injects the faults of `run --faults` in turn, while the application runs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::model::ClusterSpec;
+use crate::model::defaults::{BETWEEN_FAULTS, LONG_OUTAGE};
+use crate::supervisor::{
+    ClientEffect, ClientFault, ClusterHandle, ControlError, Fault, FaultApi, NodeAction,
+    RequestFilter, Selector, leader_for,
+};
+
+/// How long a killed leader stays down after the election.
+const DOWN: Duration = Duration::from_secs(1);
+/// How long a network fault lasts after the election.
+const BROKEN: Duration = Duration::from_secs(3);
+/// How long the application works before its first kill. The time doubles with each kill, so that a
+/// command that begins anew each time comes to its end.
+const FIRST_LIFE: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// The comments are the help texts of `run --faults`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum ApplicationFault {
+    /// Kill the leader of a partition that the application uses
+    LeaderKill,
+    /// Stop and start each node in turn
+    RollingRestart,
+    /// Separate such a leader from the other nodes
+    NetworkPartition,
+    /// Kill a majority of the nodes for 35 s
+    LongOutage,
+    /// Store a batch, and reset the connection instead of the response
+    LostResponses,
+    /// A random one of those above, except long-outage
+    Chaos,
+    /// Kill the command's process group, and start the command again
+    AppKill,
+}
+
+pub struct FaultDriver<'a> {
+    pub handle: &'a ClusterHandle,
+    pub spec: &'a ClusterSpec,
+    /// Cancelled when the command has ended.
+    pub ended: &'a CancellationToken,
+    /// Asks the caller to kill the command and to start it again.
+    pub kill_application: &'a Notify,
+}
+
+impl FaultDriver<'_> {
+    /// Returns when the command has ended and all faults are healed.
+    pub async fn run(&self, faults: &[ApplicationFault], seed: u64) -> Result<(), ControlError> {
+        use ApplicationFault::{
+            AppKill, Chaos, LeaderKill, LostResponses, NetworkPartition, RollingRestart,
+        };
+        let mut mixed = vec![LeaderKill, RollingRestart, LostResponses];
+        mixed.extend((!self.spec.direct).then_some(NetworkPartition));
+        let (mut random, mut life, mut records) = (StdRng::seed_from_u64(seed), FIRST_LIFE, 0);
+        for fault in faults.iter().cycle() {
+            let Some(leader) = self.leader_in_use(records).await? else {
+                break;
+            };
+            match fault {
+                AppKill => {
+                    if self.hold(life).await {
+                        self.kill_application.notify_one();
+                    }
+                    life *= 2;
+                }
+                Chaos => {
+                    self.inject(*mixed.choose(&mut random).unwrap_or(&LeaderKill), leader)
+                        .await?;
+                }
+                other => self.inject(*other, leader).await?,
+            }
+            self.heal().await?;
+            self.hold(BETWEEN_FAULTS).await;
+            records = self.handle.activity().await?.records;
+        }
+        // The command may inject faults itself.
+        self.ended.cancelled().await;
+        self.heal().await
+    }
+
+    /// Waits until clients have used more than `records` records, and returns the leader of the latest
+    /// one. `None` if the command ends first.
+    async fn leader_in_use(&self, records: u64) -> Result<Option<Selector>, ControlError> {
+        while self.hold(POLL_EVERY).await {
+            let activity = self.handle.activity().await?;
+            if let Some(it) = activity.partition.filter(|_| activity.records > records) {
+                let leader = Selector::PartitionLeader {
+                    topic: it.topic.to_string(),
+                    partition: it.index as u32,
+                };
+                return Ok(Some(leader));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn inject(&self, fault: ApplicationFault, leader: Selector) -> Result<(), ControlError> {
+        // The application may have deleted the topic.
+        let Some(node) = leader_for(&leader, &self.handle.status().await?).await else {
+            return Ok(());
+        };
+        match fault {
+            ApplicationFault::LeaderKill => {
+                self.handle.act(NodeAction::Kill, leader, None).await?;
+                self.hold(DOWN).await;
+            }
+            ApplicationFault::RollingRestart => {
+                for node in self
+                    .spec
+                    .node_ids()
+                    .take_while(|_| !self.ended.is_cancelled())
+                {
+                    self.handle
+                        .act(NodeAction::Restart, Selector::Nodes(vec![node]), None)
+                        .await?;
+                    self.hold(DOWN).await;
+                }
+            }
+            ApplicationFault::NetworkPartition => {
+                let others = self.spec.node_ids().filter(|other| *other != node);
+                let sides = vec![BTreeSet::from([node]), others.collect()];
+                self.handle
+                    .break_links(Fault::Partition(sides), None)
+                    .await?;
+                // Half of another engine's limit is enough for its usual failover.
+                let election = self
+                    .spec
+                    .engine
+                    .file()
+                    .map_or(self.spec.settings.election_delay(), |file| {
+                        file.limits.outage / 2
+                    });
+                self.hold(election + BROKEN).await;
+            }
+            ApplicationFault::LongOutage => {
+                self.handle
+                    .act(NodeAction::Kill, Selector::Majority, None)
+                    .await?;
+                self.hold(LONG_OUTAGE).await;
+            }
+            ApplicationFault::LostResponses => {
+                let filter = RequestFilter {
+                    api: FaultApi::Produce,
+                    topic: None,
+                    count: Some(1),
+                };
+                let fault = ClientFault {
+                    client: None,
+                    nodes: None,
+                    effect: ClientEffect::LoseResponse(filter),
+                };
+                self.handle.break_client_links(fault, Some(BROKEN)).await?;
+                while !self.handle.status().await?.faults.is_empty()
+                    && self.hold(10 * POLL_EVERY).await
+                {}
+            }
+            ApplicationFault::Chaos | ApplicationFault::AppKill => {
+                unreachable!("`run` handles these")
+            }
+        }
+        Ok(())
+    }
+
+    async fn heal(&self) -> Result<(), ControlError> {
+        self.handle.heal().await?;
+        for action in [NodeAction::Resume, NodeAction::Start] {
+            self.handle.act(action, Selector::All, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets time pass. Returns false as soon as the command has ended.
+    async fn hold(&self, time: Duration) -> bool {
+        timeout(time, self.ended.cancelled()).await.is_err()
+    }
+}

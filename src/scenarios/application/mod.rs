@@ -1,0 +1,123 @@
+//! Tests the user's own application: injects faults while it runs, and gives a verdict about it.
+//!
+//! The verdict has two sources: the traffic that the relays recorded, and the topics after the run.
+//! `topics` reads them; `producers`, `consumers` and `rule` compare the two without any I/O.
+
+mod consumers;
+pub mod faults;
+mod producers;
+pub mod report;
+pub mod rule;
+#[cfg(test)]
+mod tests;
+mod topics;
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::ScenarioError;
+use crate::model::ClusterSpec;
+use crate::supervisor::ClusterHandle;
+use crate::supervisor::traffic::Traffic;
+use report::{ApplicationReport, ClientSummary, Finding, FindingKind, Severity, moment, several};
+use rule::Rule;
+use topics::{TopicReader, Topics};
+
+#[derive(Debug, Clone, Default)]
+pub struct VerdictOptions {
+    pub rules: Vec<Rule>,
+    /// Whether warnings count as errors.
+    pub strict: bool,
+    /// Findings of these kinds stay warnings.
+    pub allowed: Vec<FindingKind>,
+    /// The longest wait until the application has finished its work.
+    pub settle: Duration,
+    /// Whether faults were requested.
+    pub needs_faults: bool,
+}
+
+/// Waits until the topics are quiet, and checks them. A client that is still connected may be about
+/// to send what is missing, so the check is then repeated until `settle` has passed.
+pub async fn verdict(
+    handle: &ClusterHandle,
+    spec: &ClusterSpec,
+    options: &VerdictOptions,
+) -> Result<ApplicationReport, ScenarioError> {
+    let (reader, deadline) = (TopicReader::new(spec), Instant::now() + options.settle);
+    let mut waits = !options.rules.is_empty();
+    loop {
+        let is_connected = handle.activity().await?.open_connections > 0;
+        if waits {
+            reader.wait_until_quiet(&options.rules, deadline).await?;
+        }
+        let traffic = handle.traffic().await?;
+        let topics = reader.read(&traffic, &options.rules).await?;
+        let report = check(traffic, &topics, options);
+        let is_missing = |it: &Finding| {
+            it.severity == Severity::Error
+                && matches!(it.kind, FindingKind::Unacked | FindingKind::MissingOutput)
+        };
+        waits = is_connected && Instant::now() < deadline && report.findings.iter().any(is_missing);
+        if !waits {
+            return Ok(report);
+        }
+    }
+}
+
+fn check(traffic: Traffic, topics: &Topics, options: &VerdictOptions) -> ApplicationReport {
+    let mut clients: Vec<_> = traffic.clients.iter().map(ClientSummary::new).collect();
+    let mut findings = producers::check(&traffic, topics, &mut clients);
+    findings.extend(consumers::check(&traffic, topics, &mut clients));
+    let rules = options
+        .rules
+        .iter()
+        .map(|rule| rule.check(&traffic, topics, &mut findings))
+        .collect();
+    findings.extend(missing_evidence(&traffic, options));
+    for finding in &mut findings {
+        if options.allowed.contains(&finding.kind) {
+            finding.severity = Severity::Warning;
+        } else if options.strict && finding.severity == Severity::Warning {
+            finding.severity = Severity::Error;
+        }
+    }
+    findings.sort_by_key(|it| it.severity);
+    ApplicationReport {
+        clients,
+        rules,
+        findings,
+        traffic,
+    }
+}
+
+fn missing_evidence(traffic: &Traffic, options: &VerdictOptions) -> Vec<Finding> {
+    let finding = |kind, message: String| Finding::new(kind, "this run", message);
+    let mut findings = Vec::new();
+    if traffic.unread_connections > 0 {
+        let connections = several(traffic.unread_connections, "connection");
+        let message =
+            format!("{connections} could not be read: TLS, or an unknown request version");
+        findings.push(
+            finding(FindingKind::Undecided, message).detail("set security.protocol=PLAINTEXT"),
+        );
+    }
+    if let Some(at) = traffic.full_at {
+        let message = format!(
+            "the recording was full at {}: use a new cluster or a shorter run",
+            moment(at)
+        );
+        findings.push(finding(FindingKind::Undecided, message));
+    }
+    if traffic.batches.is_empty() && traffic.fetches.iter().all(|it| it.records == 0) {
+        let message = String::from("no client produced or consumed a record");
+        findings.push(
+            finding(FindingKind::NoTraffic, message)
+                .detail("does the application connect to $KAFKA_BOOTSTRAP_SERVERS?"),
+        );
+    } else if options.needs_faults && traffic.faults.is_empty() {
+        let message = String::from("the command ended before the first fault: let it run longer");
+        findings.push(finding(FindingKind::NoFault, message));
+    }
+    findings
+}

@@ -1,0 +1,349 @@
+//! Each finding has a run that shows it, and a similar one that does not. A record is one letter,
+//! which is also its key.
+
+use super::report::FindingKind::*;
+use super::topics::{PartitionLog, StoredBatch};
+use super::*;
+use crate::protocol::records::Record;
+use crate::scenarios::report::{Conclusion, application_html};
+use crate::supervisor::traffic::*;
+
+/// One client in one group. Each event takes a second.
+struct Run {
+    traffic: Traffic,
+    topics: Topics,
+    options: VerdictOptions,
+}
+
+fn partition(topic: &str) -> Partition {
+    Partition {
+        topic: topic.into(),
+        index: 0,
+    }
+}
+
+fn record(offset: i64, text: &str) -> Record {
+    let text = Some(text.to_owned().into());
+    Record {
+        offset,
+        timestamp: 0,
+        key: text.clone(),
+        value: text,
+        headers: Vec::new(),
+    }
+}
+
+fn run() -> Run {
+    let client = Client {
+        id: "<app>".into(),
+        groups: ["billing".into()].into(),
+        ..Client::default()
+    };
+    let Rule { input, output, .. } = "in -> out".parse().unwrap();
+    let logs = [("in", input), ("out", output)]
+        .map(|(topic, side)| (partition(topic), PartitionLog::new([side].into_iter())));
+    Run {
+        traffic: Traffic {
+            clients: vec![client],
+            ..Traffic::default()
+        },
+        topics: Topics {
+            logs: logs.into(),
+            ..Topics::default()
+        },
+        options: VerdictOptions::default(),
+    }
+}
+
+impl Run {
+    fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
+        change(&mut self);
+        self
+    }
+
+    fn after(self, seconds: u64) -> Self {
+        self.with(|it| it.traffic.now += Duration::from_secs(seconds))
+    }
+
+    fn expect(self, rule: &str) -> Self {
+        self.with(|it| it.options.rules.push(rule.parse().unwrap()))
+    }
+
+    fn stored(mut self, topic: &str, letters: &str) -> Self {
+        let end = self.topics.ends.entry(partition(topic)).or_default();
+        let log = self.topics.logs.get_mut(&partition(topic)).unwrap();
+        let records: Vec<_> = (*end..)
+            .zip(letters.chars())
+            .map(|(offset, it)| record(offset, &it.to_string()))
+            .collect();
+        log.add_keys(topic, &records);
+        log.batches.push(StoredBatch {
+            offset: *end,
+            timestamp_ms: 0,
+            digests: letters.bytes().map(u64::from).collect(),
+        });
+        *end += letters.len() as i64;
+        self
+    }
+
+    fn sent(mut self, letters: &str, result: BatchResult) -> Self {
+        let now = self.traffic.now;
+        self.traffic.batches.push(SentBatch {
+            client: 0,
+            connection: 0,
+            partition: partition("out"),
+            crc: crc32c::crc32c(letters.as_bytes()),
+            timestamp_ms: 0,
+            records: letters.len() as u32,
+            acks: -1,
+            idempotent: true,
+            transactional: false,
+            sent: now,
+            ended: now,
+            result,
+        });
+        self.after(1)
+    }
+
+    fn last(self, change: impl FnOnce(&mut SentBatch)) -> Self {
+        self.with(|it| change(it.traffic.batches.last_mut().unwrap()))
+    }
+
+    fn acked(self, letters: &str) -> Self {
+        let offset = self
+            .topics
+            .ends
+            .get(&partition("out"))
+            .copied()
+            .unwrap_or(0);
+        self.stored("out", letters)
+            .sent(letters, BatchResult::Acked { offset })
+    }
+
+    fn failed(self, letters: &str) -> Self {
+        let digests = letters.bytes().map(u64::from).collect();
+        self.sent(
+            letters,
+            BatchResult::Unacked {
+                error: None,
+                digests,
+            },
+        )
+    }
+
+    fn fetched(mut self, from: i64, to: i64) -> Self {
+        let at = self.traffic.now;
+        self.traffic.clients[0].last_fetch = Some(at);
+        self.traffic.fetches.push(FetchedRange {
+            client: 0,
+            partition: partition("in"),
+            offsets: from..to,
+            records: to.abs_diff(from),
+            at,
+        });
+        self.after(1)
+    }
+
+    fn committed(mut self, offset: i64) -> Self {
+        self.traffic.commits.push(CommittedOffset {
+            client: 0,
+            group: "billing".into(),
+            partition: partition("in"),
+            offset,
+            transactional: false,
+            at: self.traffic.now,
+        });
+        self.after(1)
+    }
+
+    fn fault(mut self, name: &str) -> Self {
+        let began = self.traffic.now;
+        self.traffic.faults.push(FaultPeriod {
+            name: name.into(),
+            began,
+            ended: Some(began),
+            election: None,
+            kills_application: name == "app-kill",
+        });
+        self
+    }
+
+    fn report(self) -> ApplicationReport {
+        check(self.traffic, &self.topics, &self.options)
+    }
+
+    #[track_caller]
+    fn finds(self, expected: &[FindingKind]) -> ApplicationReport {
+        let report = self.report();
+        let kinds: Vec<_> = report.findings.iter().map(|it| it.kind).collect();
+        assert_eq!(kinds, expected, "{:#?}", report.findings);
+        report
+    }
+}
+
+#[test]
+fn a_failed_record_must_be_stored_or_sent_again() {
+    let report = run().failed("ab").failed("ab").acked("a").finds(&[Unacked]);
+    assert_eq!(
+        (report.clients[0].produced, report.clients[0].acked),
+        (2, 1)
+    );
+    run().failed("ab").acked("a").acked("bc").finds(&[]);
+    run().failed("a").stored("out", "a").finds(&[]);
+    run()
+        .failed("a")
+        .last(|it| it.transactional = true)
+        .finds(&[]);
+}
+
+#[test]
+fn a_killed_client_cannot_retry() {
+    run().failed("a").fault("app-kill").finds(&[]);
+    run()
+        .failed("a")
+        .after(5)
+        .fault("app-kill")
+        .finds(&[Unacked]);
+}
+
+#[test]
+fn a_deleted_topic_proves_no_loss() {
+    let deleted = |it: &mut Run| it.topics.logs.clear();
+    run().failed("a").with(deleted).finds(&[Undecided]);
+    run().failed("a").acked("a").with(deleted).finds(&[]);
+}
+
+#[test]
+fn a_retry_may_store_a_batch_twice() {
+    let stored = || run().failed("ab").stored("out", "ab");
+    stored().acked("abc").finds(&[Duplicate]);
+    stored()
+        .sent("ab", BatchResult::Acked { offset: 0 })
+        .finds(&[]);
+    run().acked("a").acked("a").finds(&[]);
+    run()
+        .acked("a")
+        .acked("a")
+        .last(|it| it.connection = 1)
+        .finds(&[Duplicate]);
+}
+
+#[test]
+fn an_ack_of_the_leader_alone_may_be_lost() {
+    run().acked("a").last(|it| it.acks = 1).finds(&[WeakAcks]);
+    run()
+        .sent("a", BatchResult::Acked { offset: 0 })
+        .last(|it| it.acks = 1)
+        .finds(&[Lost, WeakAcks]);
+}
+
+#[test]
+fn options_decide_what_is_an_error() {
+    let plain = || run().acked("a").last(|it| it.idempotent = false);
+    assert_eq!(
+        plain().finds(&[NoIdempotence]).conclusion(),
+        Conclusion::Pass
+    );
+    assert_eq!(
+        plain()
+            .with(|it| it.options.strict = true)
+            .report()
+            .conclusion(),
+        Conclusion::Fail
+    );
+    let allowed = run()
+        .failed("a")
+        .with(|it| it.options.allowed.push(Unacked));
+    assert_eq!(allowed.report().conclusion(), Conclusion::Pass);
+}
+
+#[test]
+fn missing_evidence_is_named() {
+    assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
+    run().acked("a").expect("in -> out").finds(&[Undecided]);
+    run()
+        .acked("a")
+        .with(|it| it.options.needs_faults = true)
+        .finds(&[NoFault]);
+}
+
+#[test]
+fn a_group_fetches_each_offset_once() {
+    run().fetched(3, 5).fetched(5, 9).committed(9).finds(&[]);
+    let report = run().fetched(0, 5).fetched(3, 9).finds(&[ConsumedAgain]);
+    assert_eq!(
+        (report.clients[0].consumed, report.clients[0].consumed_again),
+        (9, 2)
+    );
+    run().fetched(0, 5).fetched(7, 9).committed(5).finds(&[]);
+    run()
+        .fetched(0, 5)
+        .fetched(7, 9)
+        .committed(9)
+        .finds(&[SkippedOffsets]);
+    run().fetched(0, 5).committed(6).finds(&[SkippedOffsets]);
+}
+
+#[test]
+fn a_group_with_lag_must_fetch_after_a_fault() {
+    let at = |offset| run().stored("in", "ab").fetched(0, offset).fault("kill");
+    at(1).after(30).finds(&[StuckGroup]);
+    at(1).after(20).fault("kill").after(20).finds(&[StuckGroup]);
+    at(1).after(29).finds(&[]);
+    at(2).after(30).finds(&[]);
+    at(1)
+        .after(30)
+        .with(|it| it.traffic.clients[0].left = ["billing".into()].into())
+        .finds(&[]);
+}
+
+#[test]
+fn each_input_needs_its_output_before_its_commit() {
+    let with = |rule| run().expect(rule).stored("in", "ab").fetched(0, 2);
+    with("in => out").acked("ab").committed(2).finds(&[]);
+    with("in -> out").acked("aba").finds(&[]);
+    with("in => out").acked("aba").finds(&[RepeatedOutput]);
+    let report = with("in -> out")
+        .committed(2)
+        .acked("a")
+        .fault("app-kill")
+        .finds(&[MissingOutput, EarlyCommit]);
+    let story = "fetched by <app> at 0.00 s, committed at 1.00 s, app-kill at 3.00 s";
+    assert_eq!(
+        report.findings[0].details[0],
+        format!("in/0 offset 1 (\"b\"): {story}")
+    );
+    let page = application_html(&report);
+    assert!(page.contains("&lt;app&gt;") && !page.contains("<app>"));
+}
+
+#[test]
+fn a_side_names_a_topic_and_a_json_field() {
+    let Rule { input, .. } = "shop.orders.order.id->b".parse().unwrap();
+    assert_eq!(
+        input.topic(|it| ["shop", "shop.orders"].contains(&it)),
+        Some("shop.orders")
+    );
+    let key = |id: &str| {
+        input.key_of(
+            "shop.orders",
+            &record(0, &format!(r#"{{"order":{{"id": {id}}}}}"#)),
+        )
+    };
+    assert_eq!(
+        [key("7"), key("\"7\""), key("null"), key("}")],
+        [Some("7".into()), Some("7".into()), None, None]
+    );
+    for wrong in ["a", "a ->", "a -> b -> c"] {
+        assert!(wrong.parse::<Rule>().is_err());
+    }
+}
+
+#[test]
+fn an_idle_producer_has_no_outage() {
+    let outage = |created_ms| {
+        let run = run().acked("a").fault("kill").after(9).acked("b");
+        run.last(|it| it.timestamp_ms = created_ms).report().clients[0].outage_ms
+    };
+    assert_eq!((outage(1_000), outage(10_000)), (Some(9_000.0), None));
+}

@@ -1,0 +1,269 @@
+//! Reads the topics after a run. It uses the nodes' own ports, so the relays do not record it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::rule::{Rule, Side};
+use crate::client::admin::{Admin, ClusterView, OffsetSpec};
+use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+use crate::client::{Connection, ErrorCode, bootstrap};
+use crate::model::ClusterSpec;
+use crate::protocol::records::{BatchHeader, Batches, Record, records};
+use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::workload::{AbortedBatches, fetched};
+use crate::supervisor::traffic::{Partition, Traffic, digest};
+
+/// Topics are quiet when their ends stay the same for this long. Consumers wait as long in a fetch.
+const QUIET: Duration = Duration::from_millis(500);
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const FETCH: FetchOptions = FetchOptions {
+    bytes: 0,
+    wait: Duration::ZERO,
+    most: FETCH_BYTES,
+};
+
+#[derive(Debug, Default)]
+pub struct Topics {
+    /// The high watermarks of the partitions that clients fetched.
+    pub ends: BTreeMap<Partition, i64>,
+    /// The partitions of each topic that a check needs.
+    pub logs: BTreeMap<Partition, PartitionLog>,
+}
+
+#[derive(Debug, Default)]
+pub struct PartitionLog {
+    /// Sorted by offset, without markers and aborted transactions.
+    pub batches: Vec<StoredBatch>,
+    /// False if retention or compaction has removed records.
+    pub is_complete: bool,
+    /// For each side of a rule in this topic: the offset and the key of each committed record.
+    pub keys: BTreeMap<Side, Vec<(i64, Option<Bytes>)>>,
+}
+
+#[derive(Debug)]
+pub struct StoredBatch {
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub digests: Vec<u64>,
+}
+
+impl Topics {
+    pub fn of<'a>(
+        &'a self,
+        topic: &'a str,
+    ) -> impl Iterator<Item = (&'a Partition, &'a PartitionLog)> {
+        self.logs.iter().filter(move |(it, _)| &*it.topic == topic)
+    }
+}
+
+impl PartitionLog {
+    pub fn new(sides: impl Iterator<Item = Side>) -> Self {
+        Self {
+            batches: Vec::new(),
+            is_complete: true,
+            keys: sides.map(|side| (side, Vec::new())).collect(),
+        }
+    }
+
+    pub fn add_keys(&mut self, topic: &str, records: &[Record]) {
+        for (side, keys) in &mut self.keys {
+            keys.extend(records.iter().map(|it| (it.offset, side.key_of(topic, it))));
+        }
+    }
+}
+
+pub struct TopicReader {
+    /// Node 1 first.
+    brokers: Vec<SocketAddr>,
+    limit: Duration,
+}
+
+fn text(error: impl std::fmt::Display) -> String {
+    format!("{error}")
+}
+
+fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
+    view.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| Partition {
+            topic: topic.name.as_str().into(),
+            index: it.index as i32,
+        })
+    })
+}
+
+/// The sides of the rules that mean this topic.
+fn sides_in(rules: &[Rule], view: &ClusterView, topic: &str) -> impl Iterator<Item = Side> {
+    let sides = rules.iter().flat_map(|rule| [&rule.input, &rule.output]);
+    sides
+        .filter(move |side| side.topic(|name| view.topic(name).is_some()) == Some(topic))
+        .cloned()
+}
+
+impl TopicReader {
+    pub fn new(spec: &ClusterSpec) -> Self {
+        let brokers = spec
+            .ports
+            .0
+            .iter()
+            .map(|ports| ([127, 0, 0, 1], ports.kafka).into());
+        Self {
+            brokers: brokers.collect(),
+            limit: spec.engine.progress_within() + spec.settings.election_delay(),
+        }
+    }
+
+    /// Returns at the deadline, too.
+    pub async fn wait_until_quiet(
+        &self,
+        rules: &[Rule],
+        deadline: Instant,
+    ) -> Result<(), ScenarioError> {
+        let (mut polls, mut last) = (tokio::time::interval(QUIET), None);
+        while polls.tick().await < deadline {
+            let ends = until("the topics can be read", self.limit, async || {
+                let view = self.view().await?;
+                self.ends(&view, |it| {
+                    sides_in(rules, &view, &it.topic).next().is_some()
+                })
+                .await
+            });
+            let ends = Some(ends.await?);
+            if ends == last {
+                break;
+            }
+            last = ends;
+            polls.reset();
+        }
+        Ok(())
+    }
+
+    pub async fn read(&self, traffic: &Traffic, rules: &[Rule]) -> Result<Topics, ScenarioError> {
+        let fetched: BTreeSet<_> = traffic.fetches.iter().map(|it| &it.partition).collect();
+        let unsure = traffic
+            .batches
+            .iter()
+            .filter(|it| it.acked().is_none() || it.acks == 1);
+        let unsure: BTreeSet<_> = unsure.map(|it| &it.partition.topic).collect();
+        until("the topics can be read", self.limit, async || {
+            let (view, mut logs) = (self.view().await?, BTreeMap::new());
+            // Inputs first: a running application may still add records to both topics of a rule.
+            let mut all: Vec<_> = partitions(&view).collect();
+            all.sort_by_key(|it| {
+                sides_in(rules, &view, &it.topic)
+                    .any(|side| rules.iter().any(|rule| rule.output == side))
+            });
+            for partition in all {
+                let mut log = PartitionLog::new(sides_in(rules, &view, &partition.topic));
+                if unsure.contains(&partition.topic) || !log.keys.is_empty() {
+                    read_log(self.leader(&view, &partition)?, &partition, &mut log).await?;
+                    logs.insert(partition, log);
+                }
+            }
+            let ends = self.ends(&view, |it| fetched.contains(it)).await?;
+            Ok(Topics { ends, logs })
+        })
+        .await
+    }
+
+    async fn view(&self) -> Result<ClusterView, String> {
+        let (admin, _) = bootstrap::any(&self.brokers, ANSWER_WITHIN)
+            .await
+            .map_err(text)?;
+        admin.metadata(None).await.map_err(text)
+    }
+
+    fn leader(&self, view: &ClusterView, partition: &Partition) -> Result<SocketAddr, String> {
+        let leader = view.leader(&partition.topic, partition.index as u32);
+        let address = leader.and_then(|node| self.brokers.get(node.position()));
+        address
+            .copied()
+            .ok_or_else(|| format!("{partition} has no leader"))
+    }
+
+    async fn ends(
+        &self,
+        view: &ClusterView,
+        wanted: impl Fn(&Partition) -> bool,
+    ) -> Result<BTreeMap<Partition, i64>, String> {
+        let mut ends = BTreeMap::new();
+        for partition in partitions(view).filter(wanted) {
+            let end = offset(
+                self.leader(view, &partition)?,
+                &partition,
+                OffsetSpec::Latest,
+            )
+            .await?;
+            ends.insert(partition, end);
+        }
+        Ok(ends)
+    }
+}
+
+async fn offset(
+    leader: SocketAddr,
+    partition: &Partition,
+    which: OffsetSpec,
+) -> Result<i64, String> {
+    let admin = Admin::connect(leader, ANSWER_WITHIN).await.map_err(text)?;
+    admin
+        .list_offset(&partition.topic, partition.index as u32, which)
+        .await
+        .map_err(text)
+}
+
+/// Reads with `read_committed` as far as possible. Behind an open transaction, it goes on with the
+/// records that belong to no transaction.
+async fn read_log(
+    leader: SocketAddr,
+    partition: &Partition,
+    log: &mut PartitionLog,
+) -> Result<(), String> {
+    let mut next = offset(leader, partition, OffsetSpec::Earliest).await?;
+    let end = offset(leader, partition, OffsetSpec::Latest).await?;
+    let connection = Connection::open(leader, ANSWER_WITHIN)
+        .await
+        .map_err(text)?;
+    let (mut is_stable, mut offsets) = (true, 0);
+    while next < end {
+        let position = Position {
+            partition: partition.index as u32,
+            offset: next,
+        };
+        let request = fetch_request(&partition.topic, &[position], FETCH)
+            .with_isolation_level(is_stable.into());
+        let answer = connection
+            .call(request, ANSWER_WITHIN)
+            .await
+            .map_err(text)?;
+        let data = fetched(answer).map_err(ErrorCode).map_err(text)?;
+        let mut aborted = AbortedBatches::new(data.aborted_transactions);
+        for batch in Batches::new(data.records.unwrap_or_default()) {
+            let batch = batch.map_err(text)?;
+            let header = BatchHeader::parse(&batch).map_err(text)?;
+            next = next.max(header.last_offset() + 1);
+            offsets += i64::from(header.count);
+            if aborted.has(&batch)
+                || header.is_control()
+                || (header.is_transactional() && !is_stable)
+            {
+                continue;
+            }
+            let records = records(&batch).map_err(text)?;
+            log.add_keys(&partition.topic, &records);
+            log.batches.push(StoredBatch {
+                offset: header.base_offset,
+                timestamp_ms: header.base_timestamp,
+                digests: records.iter().map(digest).collect(),
+            });
+        }
+        if next == position.offset && !std::mem::take(&mut is_stable) {
+            return Err(format!("{partition} returns no records at offset {next}"));
+        }
+    }
+    log.is_complete = offsets == next;
+    Ok(())
+}

@@ -1,0 +1,235 @@
+//! The web page about the user's application: its findings, and its timeline below the cluster's.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use maud::{Markup, html};
+
+use super::timeline::{Axis, LEFT, RIGHT, fitting, n};
+use super::{badge, document};
+use crate::client::ErrorCode;
+use crate::scenarios::application::report::{
+    ApplicationReport, NOT_VISIBLE, Section, Severity, grouped, moment,
+};
+use crate::scenarios::history::Micros;
+use crate::supervisor::traffic::{FaultPeriod, IncidentKind, Traffic};
+
+/// The width of one column of a chart, in units of the `viewBox`.
+const COLUMN: f64 = 4.0;
+/// Heights: the name of a part, a row of faults or marks, and a chart.
+const HEADING: f64 = 28.0;
+const ROW: f64 = 20.0;
+const CHART: f64 = 56.0;
+/// The timeline shows this many clients, those with the most records.
+const CLIENTS: usize = 12;
+
+/// A part of the timeline with its height. It is drawn from y = 0 down.
+type TimelinePart = (f64, Markup);
+
+pub fn application_html(report: &ApplicationReport) -> String {
+    let body = html! {
+        header.top {
+            p.product { "chronik-dev" }
+            h1 { "Your application " (badge(report.conclusion())) }
+        }
+        main {
+            section.scenario { h2 { "Timeline" } (timeline(report)) }
+            section.scenario {
+                h2 { "Findings" }
+                @for it in report.sections() { (section(&it)) }
+            }
+            section.scenario {
+                h2 { "What cannot be seen from outside" }
+                ul { @for it in NOT_VISIBLE { li { (it) } } }
+            }
+        }
+    };
+    document(report.conclusion(), "verdict", &body)
+}
+
+fn section(section: &Section<'_>) -> Markup {
+    html! {
+        h3 { (section.title) }
+        dl.environment { @for (label, text) in &section.facts { dt { (label) } dd { (text) } } }
+        @for finding in &section.findings {
+            div.reasons.fail[finding.severity == Severity::Error] {
+                p { b { (finding.severity.label()) ": " (finding.message) } }
+                @for detail in &finding.details { p { (detail) } }
+            }
+        }
+    }
+}
+
+fn timeline(report: &ApplicationReport) -> Markup {
+    let traffic = &report.traffic;
+    let axis = Axis {
+        from: Micros(0),
+        to: Micros::of(traffic.now),
+    };
+    let mut clients: Vec<_> = report
+        .clients
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| it.is_active())
+        .collect();
+    clients.sort_by_key(|(_, it)| std::cmp::Reverse(it.produced + it.consumed));
+    let mut parts = vec![heading("Cluster"), faults(traffic, axis)];
+    for (client, summary) in clients.into_iter().take(CLIENTS) {
+        parts.push(heading(&summary.client_id));
+        let acked = traffic
+            .batches
+            .iter()
+            .filter(|it| it.client == client && it.acked().is_some());
+        parts.extend(chart(
+            ("acknowledged", "c0"),
+            axis,
+            acked.map(|it| (it.ended, it.records.into())),
+        ));
+        let fetched = traffic.fetches.iter().filter(|it| it.client == client);
+        parts.extend(chart(
+            ("consumed", "c1"),
+            axis,
+            fetched.map(|it| (it.at, it.records)),
+        ));
+        parts.extend(incidents(traffic, client, axis));
+    }
+    let bottom: f64 = parts.iter().map(|(height, _)| height).sum();
+    let tops = parts.iter().scan(0.0, |top, (height, _)| {
+        Some(std::mem::replace(top, *top + height))
+    });
+    html! {
+        div.scroll {
+            svg.timeline viewBox={ "0 0 1000 " (n(bottom + ROW)) } role="img" aria-label="timeline" {
+                @for (x, label) in axis.ticks() {
+                    line.grid x1=(n(x)) x2=(n(x)) y1=(HEADING) y2=(n(bottom)) {}
+                    text.tick x=(n(x)) y=(n(bottom + 16.0)) text-anchor="middle" { (label) }
+                }
+                @for fault in &traffic.faults {
+                    @let (x, width) = extent(fault, axis);
+                    rect.band.fault x=(n(x)) y=(HEADING) width=(n(width)) height=(n(bottom - HEADING)) {}
+                }
+                @for (top, (_, part)) in tops.zip(&parts) {
+                    g transform={ "translate(0 " (n(top)) ")" } { (part) }
+                }
+            }
+        }
+        details.changes open[traffic.faults.len() < 10] {
+            summary { "Faults" }
+            ul { @for fault in &traffic.faults { li { time { (moment(fault.began)) } (described(fault)) } } }
+        }
+    }
+}
+
+fn described(fault: &FaultPeriod) -> String {
+    let lasted = fault
+        .ended
+        .filter(|_| !fault.kills_application)
+        .map(|ended| format!(", for {}", moment(ended.saturating_sub(fault.began))));
+    let election = fault
+        .election
+        .map(|took| format!("; new leader after {}", moment(took)));
+    [Some(fault.name.clone()), lasted, election]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// The left edge and the width of a fault.
+fn extent(fault: &FaultPeriod, axis: Axis) -> (f64, f64) {
+    let left = axis.x(Micros::of(fault.began));
+    (
+        left,
+        (axis.x(fault.ended.map_or(axis.to, Micros::of)) - left).max(3.0),
+    )
+}
+
+fn heading(name: &str) -> TimelinePart {
+    (
+        HEADING,
+        html! { text.part x="0" y=(HEADING - 7.0) { (fitting(name, RIGHT)) } },
+    )
+}
+
+fn label(name: &str, y: f64) -> Markup {
+    html! { text.lane x=(LEFT - 8.0) y=(y) text-anchor="end" { (name) } }
+}
+
+fn faults(traffic: &Traffic, axis: Axis) -> TimelinePart {
+    let next = traffic
+        .faults
+        .iter()
+        .skip(1)
+        .map(|it| extent(it, axis).0)
+        .chain([RIGHT]);
+    let rows = html! {
+        (label("faults", 12.0))
+        (label("elections", ROW + 12.0))
+        @for (fault, next) in traffic.faults.iter().zip(next) {
+            @let (x, width) = extent(fault, axis);
+            rect.bar.broken x=(n(x)) width=(n(width)) height="16" rx="2" { title { (described(fault)) } }
+            @if fitting(&fault.name, (next - x).max(ROW)) == fault.name {
+                text.within x=(n(x + 6.0)) y="12" { (fault.name) }
+            }
+            @if let Some(took) = fault.election {
+                @let width = (axis.x(Micros::of(fault.began + took)) - x).max(3.0);
+                rect.bar.electing x=(n(x)) y=(ROW) width=(n(width)) height="16" rx="2" { title { (moment(took)) } }
+            }
+        }
+    };
+    (2.0 * ROW, rows)
+}
+
+/// The left edge of the column that contains a time.
+fn column(axis: Axis, at: Duration) -> u32 {
+    ((axis.x(Micros::of(at)) / COLUMN).floor() * COLUMN) as u32
+}
+
+/// Records in each column; `None` if there are none. Heights are square roots, so that the burst
+/// after an outage leaves the usual rate visible.
+fn chart(
+    (name, colour): (&str, &str),
+    axis: Axis,
+    records: impl Iterator<Item = (Duration, u64)>,
+) -> Option<TimelinePart> {
+    let mut columns = BTreeMap::<u32, u64>::new();
+    for (at, records) in records.filter(|(_, records)| *records > 0) {
+        *columns.entry(column(axis, at)).or_default() += records;
+    }
+    let (most, base) = (*columns.values().max()? as f64, CHART - 6.0);
+    let chart = html! {
+        (label(name, base - 14.0))
+        (label(&grouped(columns.values().sum()), base))
+        line.base x1=(LEFT) x2=(RIGHT) y1=(base) y2=(base) {}
+        @for (x, records) in columns {
+            @let top = n(base - (base * (records as f64 / most).sqrt()).max(1.5));
+            path.acks.(colour) d={ "M" (x) " " (base) "V" (top) "h" (COLUMN) "V" (base) "z" } {
+                title { (grouped(records)) }
+            }
+        }
+    };
+    Some((CHART, chart))
+}
+
+/// A row of errors and a row of rebalances, if the client had any.
+fn incidents(traffic: &Traffic, client: usize, axis: Axis) -> impl Iterator<Item = TimelinePart> {
+    let mut rows = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for incident in traffic.incidents.iter().filter(|it| it.client == client) {
+        let (row, what) = match incident.kind {
+            IncidentKind::Error(code) => (("errors", "missed"), ErrorCode(code).name()),
+            IncidentKind::NoResponse => (("errors", "missed"), "no response".into()),
+            IncidentKind::Rebalance => (("rebalances", "change"), "joined its group".into()),
+        };
+        rows.entry(row)
+            .or_default()
+            .insert(column(axis, incident.at), (what, incident.at));
+    }
+    rows.into_iter().map(|((name, class), marks)| {
+        let row = html! {
+            (label(name, 12.0))
+            @for (x, (what, at)) in marks {
+                path.(class) d={ "M" (x) " 3l5 5l-5 5l-5 -5z" } { title { (what) " at " (moment(at)) } }
+            }
+        };
+        (ROW, row)
+    })
+}

@@ -1,0 +1,411 @@
+//! Relays one connection of a client, frame by frame.
+//!
+//! One loop forwards requests, another one responses. A queue between them has an entry for each
+//! request that needs a response, so the relay's own responses keep their place in the order.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
+use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
+
+use super::fault::{ActiveClientFault, ClientEffect, ClientFault};
+use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
+use super::recorder::SharedRecorder;
+use super::rewrite::{self, Rejection};
+use crate::model::defaults::{FIRST_FRAME_DEADLINE, MAX_FRAME_BYTES};
+use crate::model::{ClientListener, NodeId};
+use crate::protocol::frame::{self, RequestHead};
+
+/// The first byte of a TLS handshake. A Kafka frame that began with it would have 369 MB.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// Bytes of a frame's length field, which stays in front of the frame.
+const LENGTH: usize = 4;
+/// The most requests without a response, and the most delayed frames in each direction.
+const QUEUE: usize = 256;
+
+#[derive(Debug, Clone)]
+pub struct ClientRoute {
+    pub node: NodeId,
+    pub kafka_port: u16,
+    pub listener: ClientListener,
+    pub faults: watch::Sender<Vec<ActiveClientFault>>,
+    pub recorder: SharedRecorder,
+}
+
+struct ClientConnection {
+    route: ClientRoute,
+    observer: ConnectionObserver,
+    /// Whether a cut has dropped a frame.
+    has_dropped: AtomicBool,
+    has_unread: AtomicBool,
+}
+
+/// A decoded request that needs a response.
+struct PendingRequest<'a> {
+    api: ApiKey,
+    head: RequestHead,
+    observed: ObservedRequest<'a>,
+    rejection: Option<Rejection>,
+}
+
+/// `None` stands for a request that was not decoded.
+type QueuedRequest<'a> = Option<PendingRequest<'a>>;
+
+pub async fn relay(mut client: TcpStream, route: ClientRoute) {
+    if exchange(&mut client, route).await.is_err() {
+        // Resets the connection. This fails only if it has ended already.
+        drop(client.set_zero_linger());
+    }
+}
+
+async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<()> {
+    let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, route.kafka_port)).await?;
+    client.set_nodelay(true)?;
+    node.set_nodelay(true)?;
+    let mut first = [0];
+    timeout(FIRST_FRAME_DEADLINE, client.peek(&mut first)).await??;
+    if first == [TLS_HANDSHAKE] {
+        route.note_unread();
+        return copy_bidirectional(client, &mut node).await.map(drop);
+    }
+    let ((from_client, to_client), (from_node, to_node)) = (client.split(), node.split());
+    let mut requests = FrameReader::new(from_client);
+    timeout(FIRST_FRAME_DEADLINE, requests.read()).await?;
+    let id = requests
+        .arrived
+        .front()
+        .and_then(|(_, frame)| client_id(frame));
+    let connection = ClientConnection {
+        observer: ConnectionObserver::new(route.recorder.clone(), id.unwrap_or_default()),
+        route,
+        has_dropped: AtomicBool::new(false),
+        has_unread: AtomicBool::new(false),
+    };
+    let (queue, queued) = mpsc::channel(QUEUE);
+    tokio::select! {
+        biased;
+        () = connection.reset_is_due() => Err(reset()),
+        ended = connection.forward_responses(FrameReader::new(from_node), to_client, queued) => ended,
+        ended = connection.forward_requests(requests, to_node, queue) => ended,
+    }
+}
+
+/// The client id follows the API key, the version and the correlation id in every request.
+fn client_id(request: &[u8]) -> Option<String> {
+    let (length, rest) = request.get(LENGTH + 8..)?.split_first_chunk()?;
+    let id = rest.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)?;
+    Some(String::from_utf8_lossy(id).into_owned())
+}
+
+fn reset() -> io::Error {
+    io::ErrorKind::ConnectionReset.into()
+}
+
+impl ClientRoute {
+    fn note_unread(&self) {
+        self.recorder
+            .lock()
+            .record(0, |traffic| traffic.unread_connections += 1);
+    }
+}
+
+impl ClientConnection {
+    async fn forward_requests<'a>(
+        &'a self,
+        mut requests: FrameReader<'_>,
+        mut node: WriteHalf<'_>,
+        queue: mpsc::Sender<QueuedRequest<'a>>,
+    ) -> io::Result<()> {
+        let mut is_cut = false;
+        while let Some(mut bytes) = requests.next(self).await {
+            is_cut |= self.drops(&ClientEffect::CutRequests);
+            let (mut pending, mut needs_response) = (None, true);
+            if let Some((api, frame::Request { head, body, .. })) = self.decode(&bytes) {
+                needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
+                let rejection = self.use_fault(api, |effect| match effect {
+                    ClientEffect::Fail(filter, code) if !is_cut => {
+                        rewrite::reject(&body, filter, *code)
+                    }
+                    _ => None,
+                });
+                match &rejection {
+                    Some(Rejection::Whole(_)) => bytes.clear(),
+                    Some(Rejection::Part(_, rest)) => {
+                        let encoded = frame::encode_request(
+                            api,
+                            head.api_version,
+                            head.correlation_id,
+                            self.observer.client_id(),
+                            rest,
+                        );
+                        bytes = encoded.map_err(io::Error::other)?;
+                    }
+                    None => {}
+                }
+                let observed = self.observer.request(body);
+                pending = Some(PendingRequest {
+                    api,
+                    head,
+                    observed,
+                    rejection,
+                });
+            }
+            // The request may have shown that the client belongs to a group.
+            if self.has(&ClientEffect::Reset) {
+                return Err(reset());
+            }
+            if is_cut {
+                continue;
+            }
+            if needs_response {
+                queue.send(pending).await.map_err(|_| reset())?;
+            }
+            node.write_all(&bytes).await?;
+        }
+        Ok(())
+    }
+
+    fn decode(&self, bytes: &Bytes) -> Option<(ApiKey, frame::Request)> {
+        let head = frame::peek(&bytes[LENGTH..]).ok()?;
+        let api = rewrite::decoded_api(head.api_key)?;
+        let request = frame::decode_request(bytes.slice(LENGTH..)).ok();
+        let request = request.filter(|_| head.api_version <= rewrite::last_version(head.api_key));
+        // A client tries its newest version of ApiVersions first.
+        if request.is_none()
+            && api != ApiKey::ApiVersions
+            && !self.has_unread.swap(true, Ordering::Relaxed)
+        {
+            self.route.note_unread();
+        }
+        Some((api, request?))
+    }
+
+    async fn forward_responses(
+        &self,
+        mut responses: FrameReader<'_>,
+        mut client: WriteHalf<'_>,
+        mut queue: mpsc::Receiver<QueuedRequest<'_>>,
+    ) -> io::Result<()> {
+        let (mut positions, mut is_cut) = (FetchPositions::new(), false);
+        loop {
+            let pending = tokio::select! {
+                Some(pending) = queue.recv() => pending,
+                () = responses.closed() => return Ok(()),
+            };
+            let bytes = match pending.as_ref().and_then(|it| it.rejection.as_ref()) {
+                Some(Rejection::Whole(_)) => Some(Bytes::new()),
+                _ => responses.next(self).await,
+            };
+            let Some(mut bytes) = bytes else {
+                return Ok(());
+            };
+            is_cut |= self.drops(&ClientEffect::CutResponses);
+            if is_cut {
+                continue;
+            }
+            if let Some(pending) = pending {
+                bytes = self.respond(pending, bytes, &mut positions)?;
+            }
+            client.write_all(&bytes).await?;
+        }
+    }
+
+    /// Turns the node's response into the one that the client gets, and records it.
+    fn respond(
+        &self,
+        pending: PendingRequest<'_>,
+        bytes: Bytes,
+        positions: &mut FetchPositions,
+    ) -> io::Result<Bytes> {
+        let PendingRequest {
+            api,
+            head,
+            observed,
+            rejection,
+        } = pending;
+        let decode = || {
+            frame::decode_response(api, head.api_version, bytes.slice(LENGTH..))
+                .map_err(io::Error::other)
+        };
+        let mut changed = rejection.is_some();
+        let mut response = match rejection {
+            None => decode()?.1,
+            Some(Rejection::Whole(response)) => response,
+            Some(Rejection::Part(errors, _)) => {
+                let mut response = decode()?.1;
+                rewrite::merge(&mut response, errors);
+                response
+            }
+        };
+        changed |= self.fails(api, &mut response);
+        changed |= rewrite::advertise(&mut response, &self.route.listener);
+        if self.loses(api, &response) {
+            return Err(reset());
+        }
+        observed.answered(&response, positions);
+        if changed {
+            return frame::encode_response(&head, &response).map_err(io::Error::other);
+        }
+        Ok(bytes)
+    }
+
+    fn fails(&self, api: ApiKey, response: &mut ResponseKind) -> bool {
+        let failed = self.use_fault(api, |effect| match effect {
+            ClientEffect::Fail(filter, code) => {
+                rewrite::fail_response(response, filter, *code).then_some(())
+            }
+            _ => None,
+        });
+        failed.is_some()
+    }
+
+    fn loses(&self, api: ApiKey, response: &ResponseKind) -> bool {
+        let lost = self.use_fault(api, |effect| match effect {
+            ClientEffect::LoseResponse(filter) => result_codes(response)
+                .into_iter()
+                .find(|it| it.code == 0 && filter.selects(it.topic)),
+            _ => None,
+        });
+        lost.is_some()
+    }
+
+    /// Tries the faults for an API, and counts the first one for which `apply` returns a value.
+    fn use_fault<T>(
+        &self,
+        api: ApiKey,
+        mut apply: impl FnMut(&ClientEffect) -> Option<T>,
+    ) -> Option<T> {
+        let mut result = None;
+        self.route.faults.send_if_modified(|faults| {
+            let used_up = faults.extract_if(.., |ActiveClientFault { fault, used, .. }| {
+                let Some(filter) = fault.effect.filter() else {
+                    return false;
+                };
+                if result.is_none() && filter.api.key() == api && self.is_hit_by(fault) {
+                    result = apply(&fault.effect);
+                    *used = used.saturating_add(result.is_some().into());
+                }
+                filter.count == Some(*used)
+            });
+            used_up.count() > 0
+        });
+        result
+    }
+
+    fn is_hit_by(&self, fault: &ClientFault) -> bool {
+        let is_node = fault
+            .nodes
+            .as_ref()
+            .is_none_or(|nodes| nodes.contains(&self.route.node));
+        is_node
+            && fault
+                .client
+                .as_ref()
+                .is_none_or(|name| self.observer.is_named(name))
+    }
+
+    fn has(&self, effect: &ClientEffect) -> bool {
+        let faults = self.route.faults.borrow();
+        faults
+            .iter()
+            .any(|it| it.fault.effect == *effect && self.is_hit_by(&it.fault))
+    }
+
+    fn drops(&self, cut: &ClientEffect) -> bool {
+        let drops = self.has(cut);
+        self.has_dropped.fetch_or(drops, Ordering::Relaxed);
+        drops
+    }
+
+    fn delay(&self) -> Duration {
+        let faults = self.route.faults.borrow();
+        let delays = faults.iter().filter_map(|it| match it.fault.effect {
+            ClientEffect::Slow(delay) if self.is_hit_by(&it.fault) => Some(delay),
+            _ => None,
+        });
+        delays.max().unwrap_or_default()
+    }
+
+    async fn reset_is_due(&self) {
+        let mut faults = self.route.faults.subscribe();
+        while faults.changed().await.is_ok() {
+            let is_cut =
+                self.has(&ClientEffect::CutRequests) || self.has(&ClientEffect::CutResponses);
+            if self.has(&ClientEffect::Reset)
+                || (self.has_dropped.load(Ordering::Relaxed) && !is_cut)
+            {
+                return;
+            }
+        }
+    }
+}
+
+/// Reads frames. It goes on reading while a frame is delayed, so that delays do not add up.
+struct FrameReader<'a> {
+    frames: FramedRead<ReadHalf<'a>, LengthDelimitedCodec>,
+    arrived: VecDeque<(Instant, Bytes)>,
+    is_open: bool,
+}
+
+impl<'a> FrameReader<'a> {
+    fn new(socket: ReadHalf<'a>) -> Self {
+        let frames = LengthDelimitedCodec::builder()
+            .max_frame_length(MAX_FRAME_BYTES)
+            .length_adjustment(LENGTH as isize)
+            .num_skip(0)
+            .new_read(socket);
+        Self {
+            frames,
+            arrived: VecDeque::new(),
+            is_open: true,
+        }
+    }
+
+    async fn read(&mut self) {
+        match self.frames.next().await {
+            Some(Ok(frame)) => self.arrived.push_back((Instant::now(), frame.freeze())),
+            _ => self.is_open = false,
+        }
+    }
+
+    /// Reads unless a frame is waiting. Returns when the first one arrived; `None` at the end.
+    async fn first(&mut self) -> Option<Instant> {
+        if self.arrived.is_empty() && self.is_open {
+            self.read().await;
+        }
+        self.arrived.front().map(|(at, _)| *at)
+    }
+
+    /// The next frame, after the connection's delay.
+    async fn next(&mut self, connection: &ClientConnection) -> Option<Bytes> {
+        let arrived = self.first().await?;
+        let mut faults = connection.route.faults.subscribe();
+        while arrived.elapsed() < connection.delay() {
+            let has_room = self.is_open && self.arrived.len() < QUEUE;
+            tokio::select! {
+                () = sleep_until(arrived + connection.delay()) => {}
+                _ = faults.changed() => {}
+                () = self.read(), if has_room => {}
+            }
+        }
+        self.arrived.pop_front().map(|(_, frame)| frame)
+    }
+
+    /// Completes if the other side closes the connection before it sends another frame.
+    async fn closed(&mut self) {
+        if self.first().await.is_some() {
+            std::future::pending::<()>().await;
+        }
+    }
+}

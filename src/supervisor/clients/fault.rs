@@ -1,0 +1,153 @@
+//! Faults between clients and nodes.
+
+use std::fmt;
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiKey;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::client::ErrorCode;
+use crate::model::{NodeId, show_duration};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientFault {
+    /// A client id or a group; `None` for all clients.
+    pub client: Option<String>,
+    /// `None` for all nodes.
+    pub nodes: Option<Vec<NodeId>>,
+    pub effect: ClientEffect,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClientEffect {
+    /// Delays each request and each response.
+    Slow(Duration),
+    /// Drops frames. A connection that lost one is reset when the fault ends.
+    CutRequests,
+    CutResponses,
+    /// Resets existing and new connections.
+    Reset,
+    /// The node executes a request, and the connection is reset instead of its successful response.
+    LoseResponse(RequestFilter),
+    /// A request has no effect, and gets this error code.
+    Fail(RequestFilter, i16),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestFilter {
+    pub api: FaultApi,
+    pub topic: Option<String>,
+    /// The fault ends after this many requests.
+    pub count: Option<u32>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum FaultApi {
+    Produce,
+    Fetch,
+    Metadata,
+    #[value(alias = "FindCoordinator")]
+    FindCoordinator,
+    #[value(alias = "JoinGroup")]
+    JoinGroup,
+    #[value(alias = "OffsetCommit")]
+    OffsetCommit,
+    #[value(alias = "InitProducerId")]
+    InitProducerId,
+}
+
+#[derive(Debug, Clone)]
+pub struct ActiveClientFault {
+    pub fault: ClientFault,
+    pub until: Option<Instant>,
+    /// The number of requests to which the fault was applied.
+    pub used: u32,
+}
+
+impl FaultApi {
+    pub fn key(self) -> ApiKey {
+        match self {
+            Self::Produce => ApiKey::Produce,
+            Self::Fetch => ApiKey::Fetch,
+            Self::Metadata => ApiKey::Metadata,
+            Self::FindCoordinator => ApiKey::FindCoordinator,
+            Self::JoinGroup => ApiKey::JoinGroup,
+            Self::OffsetCommit => ApiKey::OffsetCommit,
+            Self::InitProducerId => ApiKey::InitProducerId,
+        }
+    }
+
+    pub fn has_topics(self) -> bool {
+        matches!(
+            self,
+            Self::Produce | Self::Fetch | Self::Metadata | Self::OffsetCommit
+        )
+    }
+}
+
+impl RequestFilter {
+    pub fn selects(&self, topic: &str) -> bool {
+        self.topic.as_ref().is_none_or(|only| only == topic)
+    }
+}
+
+impl ClientEffect {
+    pub fn filter(&self) -> Option<&RequestFilter> {
+        match self {
+            Self::LoseResponse(filter) | Self::Fail(filter, _) => Some(filter),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for FaultApi {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl fmt::Display for ClientFault {
+    /// The arguments of `net` that inject the fault.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let client = self
+            .client
+            .as_ref()
+            .map_or("client".into(), |name| format!("client:{name}"));
+        let names = |nodes: &Vec<NodeId>| {
+            nodes
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(",")
+        };
+        let nodes = self.nodes.as_ref().map_or("all".into(), names);
+        match &self.effect {
+            ClientEffect::Slow(delay) => {
+                write!(f, "slow {client}={nodes} {}", show_duration(*delay))
+            }
+            ClientEffect::CutRequests => write!(f, "cut {client}..{nodes}"),
+            ClientEffect::CutResponses => write!(f, "cut {nodes}..{client}"),
+            ClientEffect::Reset => write!(f, "reset {client}={nodes}"),
+            ClientEffect::LoseResponse(filter) => write!(f, "lose-response {}", filter.api),
+            ClientEffect::Fail(filter, code) => {
+                write!(f, "fail {} {}", filter.api, ErrorCode(*code).name())
+            }
+        }?;
+        let Some(filter) = self.effect.filter() else {
+            return Ok(());
+        };
+        let count = filter.count.map(|count| count.to_string());
+        for (flag, value) in [
+            ("topic", &filter.topic),
+            ("client", &self.client),
+            ("count", &count),
+        ] {
+            if let Some(value) = value {
+                write!(f, " --{flag} {value}")?;
+            }
+        }
+        Ok(())
+    }
+}

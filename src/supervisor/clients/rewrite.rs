@@ -1,0 +1,215 @@
+//! The changes that a relay makes to messages: error responses, addresses and API versions.
+
+use bytes::Bytes;
+use kafka_protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::{
+    ApiKey, BrokerId, InitProducerIdResponse, JoinGroupResponse, OffsetCommitResponse,
+    ProduceResponse, RequestKind, ResponseKind,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::fault::RequestFilter;
+use crate::model::{ClientListener, NodeId};
+use crate::protocol::api::supported_api;
+
+/// All other requests and their responses pass without being decoded.
+const DECODED: [ApiKey; 11] = [
+    ApiKey::ApiVersions,
+    ApiKey::Produce,
+    ApiKey::Fetch,
+    ApiKey::Metadata,
+    ApiKey::DescribeCluster,
+    ApiKey::FindCoordinator,
+    ApiKey::JoinGroup,
+    ApiKey::LeaveGroup,
+    ApiKey::OffsetCommit,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::InitProducerId,
+];
+/// Later versions have topic ids, which a client may have learned without passing a relay.
+const LAST_FETCH_WITH_NAMES: i16 = 12;
+
+pub fn decoded_api(key: i16) -> Option<ApiKey> {
+    DECODED.into_iter().find(|api| *api as i16 == key)
+}
+
+/// The error response for a request that would change the cluster.
+pub enum Rejection {
+    Whole(ResponseKind),
+    /// The errors for one topic, and the request for the other topics, which the node executes.
+    Part(ResponseKind, Box<RequestKind>),
+}
+
+/// `None` if the filter selects nothing, and for requests that only read: see [`fail_response`].
+pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Option<Rejection> {
+    let mut rest = request.clone();
+    let (response, rejected, left) = match &mut rest {
+        RequestKind::Produce(request) if request.acks != 0 => {
+            let error = PartitionProduceResponse::default()
+                .with_error_code(code)
+                .with_base_offset(-1);
+            let topics = request
+                .topic_data
+                .extract_if(.., |it| filter.selects(&it.name));
+            let topics: Vec<_> = topics
+                .map(|topic| {
+                    let errors = topic
+                        .partition_data
+                        .iter()
+                        .map(|it| error.clone().with_index(it.index));
+                    TopicProduceResponse::default()
+                        .with_partition_responses(errors.collect())
+                        .with_name(topic.name)
+                })
+                .collect();
+            let (rejected, response) = (
+                topics.len(),
+                ProduceResponse::default().with_responses(topics),
+            );
+            (response.into(), rejected, request.topic_data.len())
+        }
+        RequestKind::OffsetCommit(request) => {
+            let error = OffsetCommitResponsePartition::default().with_error_code(code);
+            let topics = request.topics.extract_if(.., |it| filter.selects(&it.name));
+            let topics: Vec<_> = topics
+                .map(|topic| {
+                    let errors = topic
+                        .partitions
+                        .iter()
+                        .map(|it| error.clone().with_partition_index(it.partition_index));
+                    OffsetCommitResponseTopic::default()
+                        .with_partitions(errors.collect())
+                        .with_name(topic.name)
+                })
+                .collect();
+            let (rejected, response) = (
+                topics.len(),
+                OffsetCommitResponse::default().with_topics(topics),
+            );
+            (response.into(), rejected, request.topics.len())
+        }
+        RequestKind::JoinGroup(request) => {
+            let response = JoinGroupResponse::default().with_member_id(request.member_id.clone());
+            (response.with_error_code(code).into(), 1, 0)
+        }
+        RequestKind::InitProducerId(_) => {
+            let response = InitProducerIdResponse::default().with_producer_epoch(-1);
+            (response.with_error_code(code).into(), 1, 0)
+        }
+        _ => return None,
+    };
+    match (rejected, left) {
+        (0, _) => None,
+        (_, 0) => Some(Rejection::Whole(response)),
+        _ => Some(Rejection::Part(response, Box::new(rest))),
+    }
+}
+
+/// Adds the errors of [`Rejection::Part`] to the node's response.
+pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
+    match (response, errors) {
+        (ResponseKind::Produce(all), ResponseKind::Produce(errors)) => {
+            all.responses.extend(errors.responses);
+        }
+        (ResponseKind::OffsetCommit(all), ResponseKind::OffsetCommit(errors)) => {
+            all.topics.extend(errors.topics);
+        }
+        _ => unreachable!("only these requests are rejected in part"),
+    }
+}
+
+/// Replaces the results of a request that only reads. The node gets such a request, so that a fetch
+/// session stays valid. Returns whether the filter selected anything.
+pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: i16) -> bool {
+    let mut failed = false;
+    match response {
+        ResponseKind::Fetch(response) => {
+            let topics = response
+                .responses
+                .iter_mut()
+                .filter(|it| filter.selects(&it.topic));
+            for it in topics.flat_map(|topic| &mut topic.partitions) {
+                (it.error_code, it.records, failed) = (code, Some(Bytes::new()), true);
+                (
+                    it.high_watermark,
+                    it.last_stable_offset,
+                    it.log_start_offset,
+                ) = (-1, -1, -1);
+            }
+        }
+        ResponseKind::Metadata(response) => {
+            for it in &mut response.topics {
+                if it.name.as_ref().is_some_and(|name| filter.selects(name)) {
+                    (it.error_code, it.partitions, failed) = (code, Vec::new(), true);
+                }
+            }
+        }
+        ResponseKind::FindCoordinator(it) => {
+            let nowhere = || (code, BrokerId(-1), StrBytes::default(), -1);
+            if it.coordinators.is_empty() {
+                (it.error_code, it.node_id, it.host, it.port) = nowhere();
+            }
+            for it in &mut it.coordinators {
+                (it.error_code, it.node_id, it.host, it.port) = nowhere();
+            }
+            failed = true;
+        }
+        _ => {}
+    }
+    failed
+}
+
+/// Makes a response name the relays of a listener as the brokers, and only those versions that a
+/// relay can decode. Returns whether the response has changed.
+pub fn advertise(response: &mut ResponseKind, listener: &ClientListener) -> bool {
+    let mut changed = false;
+    let mut set = |id: BrokerId, host: &mut StrBytes, port: &mut i32| {
+        let node = NodeId::from_broker_id(id.0);
+        if let Some(relay) = node.and_then(|node| listener.ports.get(node.position())) {
+            (*host, *port, changed) = (listener.host.clone().into(), (*relay).into(), true);
+        }
+    };
+    match response {
+        ResponseKind::Metadata(it) => {
+            for it in &mut it.brokers {
+                set(it.node_id, &mut it.host, &mut it.port);
+            }
+        }
+        ResponseKind::DescribeCluster(it) => {
+            for it in &mut it.brokers {
+                set(it.broker_id, &mut it.host, &mut it.port);
+            }
+        }
+        ResponseKind::Produce(it) => {
+            for it in &mut it.node_endpoints {
+                set(it.node_id, &mut it.host, &mut it.port);
+            }
+        }
+        ResponseKind::FindCoordinator(it) => {
+            set(it.node_id, &mut it.host, &mut it.port);
+            for it in &mut it.coordinators {
+                set(it.node_id, &mut it.host, &mut it.port);
+            }
+        }
+        ResponseKind::ApiVersions(it) if it.error_code == 0 => {
+            for api in &mut it.api_keys {
+                api.max_version = api.max_version.min(last_version(api.api_key));
+            }
+            changed = true;
+        }
+        _ => {}
+    }
+    changed
+}
+
+/// The newest version of an API that may pass a relay.
+pub fn last_version(key: i16) -> i16 {
+    match decoded_api(key).zip(supported_api(key)) {
+        Some((ApiKey::Fetch, _)) => LAST_FETCH_WITH_NAMES,
+        Some((_, supported)) => supported.max,
+        None => i16::MAX,
+    }
+}

@@ -1,0 +1,167 @@
+//! What the relays have seen of the clients. Times are measured from the start of the cluster.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::records::Record;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Traffic {
+    /// The start of the cluster, in the unit of record timestamps.
+    pub started_ms: i64,
+    pub now: Duration,
+    /// Events name a client by its index here.
+    pub clients: Vec<Client>,
+    /// Each attempt to send a batch, in the order of their results.
+    pub batches: Vec<SentBatch>,
+    /// Fetches that returned records, and the first fetch at each new position.
+    pub fetches: Vec<FetchedRange>,
+    pub commits: Vec<CommittedOffset>,
+    pub incidents: Vec<Incident>,
+    pub faults: Vec<FaultPeriod>,
+    /// Connections with TLS, or with requests that could not be decoded.
+    pub unread_connections: u64,
+    /// When the recording reached its size limit and stopped.
+    pub full_at: Option<Duration>,
+}
+
+/// All connections with the same client id.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Client {
+    pub id: String,
+    pub software: Option<String>,
+    pub groups: BTreeSet<String>,
+    /// The groups that the client has left and not joined again.
+    pub left: BTreeSet<String>,
+    pub last_fetch: Option<Duration>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Partition {
+    pub topic: Arc<str>,
+    pub index: i32,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SentBatch {
+    pub client: usize,
+    pub connection: u64,
+    pub partition: Partition,
+    pub crc: u32,
+    pub timestamp_ms: i64,
+    pub records: u32,
+    pub acks: i16,
+    pub idempotent: bool,
+    pub transactional: bool,
+    pub sent: Duration,
+    pub ended: Duration,
+    pub result: BatchResult,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BatchResult {
+    Acked {
+        offset: i64,
+    },
+    Unacked {
+        /// `None` without a response.
+        error: Option<i16>,
+        /// The [`digest`] of each record. A checksum would not be enough, because many clients
+        /// build new batches for a retry.
+        digests: Vec<u64>,
+    },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FetchedRange {
+    pub client: usize,
+    pub partition: Partition,
+    pub offsets: Range<i64>,
+    /// Without the markers of transactions.
+    pub records: u64,
+    pub at: Duration,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CommittedOffset {
+    pub client: usize,
+    pub group: Arc<str>,
+    pub partition: Partition,
+    pub offset: i64,
+    pub transactional: bool,
+    /// When the request arrived.
+    pub at: Duration,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Incident {
+    pub client: usize,
+    pub at: Duration,
+    pub kind: IncidentKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IncidentKind {
+    /// A response with this error code.
+    Error(i16),
+    /// A produce request got no response.
+    NoResponse,
+    /// The client joined a new generation of its group.
+    Rebalance,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct FaultPeriod {
+    pub name: String,
+    pub began: Duration,
+    pub ended: Option<Duration>,
+    /// How long the cluster needed for a new leader, if that was measured.
+    pub election: Option<Duration>,
+    pub kills_application: bool,
+}
+
+/// A summary that is cheap to poll.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Activity {
+    /// Records that were produced or fetched so far.
+    pub records: u64,
+    /// The partition of the latest of them.
+    pub partition: Option<Partition>,
+    pub open_connections: u64,
+}
+
+/// A hash of key and value. A client may change timestamp and headers when it sends a record again.
+pub fn digest(record: &Record) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (&record.key, &record.value).hash(&mut hasher);
+    hasher.finish()
+}
+
+impl SentBatch {
+    pub fn acked(&self) -> Option<i64> {
+        match self.result {
+            BatchResult::Acked { offset } => Some(offset),
+            BatchResult::Unacked { .. } => None,
+        }
+    }
+
+    /// The digests of the records; empty if the batch was acked.
+    pub fn unacked(&self) -> &[u64] {
+        match &self.result {
+            BatchResult::Acked { .. } => &[],
+            BatchResult::Unacked { digests, .. } => digests,
+        }
+    }
+}
+
+impl fmt::Display for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.topic, self.index)
+    }
+}

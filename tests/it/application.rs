@@ -1,0 +1,98 @@
+//! `run` with faults and a verdict, and the options of `up` for tests. The applications are shell
+//! scripts that call chronik-dev as `$0`.
+
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::user::{User, gone_within, pids};
+
+fn run(user: &User, options: &str, script: &str) -> (i32, Value) {
+    let mut words = vec!["run", "--json"];
+    words.extend(options.split(' '));
+    words.extend(["--", "sh", "-c", script, env!("CARGO_BIN_EXE_chronik-dev")]);
+    let output = user
+        .command(&words)
+        .current_dir(user.path("tmp"))
+        .output()
+        .unwrap();
+    let mut envelope: Value = serde_json::from_slice(&output.stdout).unwrap();
+    (
+        output.status.code().unwrap(),
+        envelope["data"]["application"].take(),
+    )
+}
+
+#[test]
+fn the_exit_code_is_that_of_the_command_or_else_of_the_verdict() {
+    let user = User::new();
+    let code = |script: &str| run(&user, "--expect a.id->b.of", script).0;
+    let input = r#"$0 topic create a; echo '{"id":1}' | $0 produce a"#;
+    assert_eq!(
+        code(&format!(
+            r#"{input}; $0 topic create b; echo '{{"of":1}}' | $0 produce b"#
+        )),
+        0
+    );
+    assert_eq!(code("true"), 7);
+    assert!(!user.path("tmp/report").exists());
+    assert_eq!(code(input), 1);
+    assert!(user.path("tmp/report/report.html").exists());
+    assert_eq!(code(&format!("{input}; exit 42")), 42);
+}
+
+#[test]
+fn faults_follow_each_other_and_the_last_one_kills_the_whole_command() {
+    let user = User::new();
+    let script = "test -e child && exit; sleep 120 & echo $! > child; $0 topic create a
+        for n in $(seq 1200); do echo $n; sleep 0.05; done | $0 produce a";
+    let (code, verdict) = run(
+        &user,
+        "--faults leader-kill,lost-responses,rolling-restart,app-kill",
+        script,
+    );
+    assert_eq!(code, 0, "{verdict}");
+    let faults = verdict["faults"].as_array().unwrap();
+    let names: Vec<_> = faults
+        .iter()
+        .map(|it| it["fault"].as_str().unwrap().split(' ').next().unwrap())
+        .collect();
+    assert_eq!(
+        names,
+        ["kill", "lose-response", "stop", "stop", "stop", "app-kill"]
+    );
+    assert!(faults.is_sorted_by(|a, b| a["ended_ms"].as_f64() <= b["began_ms"].as_f64()));
+    let child = std::fs::read_to_string(user.path("tmp/child")).unwrap();
+    gone_within(&[child.trim().parse().unwrap()], Duration::from_secs(1));
+}
+
+#[test]
+fn an_election_waits_for_its_delay() {
+    let user = User::new();
+    user.up(&["--set", "election.delay.ms=1500"]);
+    user.ok(&["topic", "create", "a"]);
+    let killed = user.data(&["kill", "leader:a/0"]);
+    assert!(
+        killed["election_ms"].as_f64().unwrap() >= 1500.0,
+        "{killed}"
+    );
+}
+
+#[test]
+fn a_cluster_ends_with_its_stdin() {
+    let user = User::new();
+    let mut command = user.command(&["up", "--ephemeral", "--until-stdin-closes", "--json", "-q"]);
+    let mut up = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let ready = BufReader::new(up.stdout.take().unwrap()).lines().next();
+    let ready: Value = serde_json::from_str(&ready.unwrap().unwrap()).unwrap();
+    assert_eq!(user.json(&["verdict"]).0, 5, "it has no client links");
+    up.stdin = None;
+    gone_within(&pids(&ready["data"]), Duration::from_secs(20));
+    assert!(up.wait().unwrap().success());
+}

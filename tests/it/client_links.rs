@@ -1,0 +1,248 @@
+//! The relays between clients and nodes, and their faults. `compat/run applications` tests them with
+//! other clients.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use chronik_dev::client::admin::{self, Admin, CoordinatorOf};
+use chronik_dev::client::producer::{Acks, now_ms, produce_request};
+use chronik_dev::client::{ClientError, Connection, ErrorCode};
+use chronik_dev::protocol::records::BatchBuilder;
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::user::User;
+use crate::wait::until;
+
+const WITHIN: Duration = Duration::from_secs(20);
+
+fn data(user: &User, command: &str) -> Value {
+    user.data(&command.split(' ').collect::<Vec<_>>())
+}
+
+/// One node with the topics `a` and `b`, and the address of its relay.
+fn cluster() -> (User, SocketAddr) {
+    let user = User::new();
+    let status = user.up(&["--nodes", "1", "--client-links"]);
+    data(&user, "topic create a --partitions 1");
+    data(&user, "topic create b --partitions 1");
+    (user, status["bootstrap"].as_str().unwrap().parse().unwrap())
+}
+
+fn produce(topic: &str) -> ProduceRequest {
+    let mut batch = BatchBuilder::new();
+    batch.push(now_ms(), None, Some(&rand::random::<[u8; 8]>()), &[]);
+    produce_request(topic, [(0, batch.build())], Acks::All, WITHIN)
+}
+
+/// The topic, error code and offset of each result.
+fn results(response: &ProduceResponse) -> Vec<(&str, i16, i64)> {
+    let results = response
+        .responses
+        .iter()
+        .map(|it| (it.name.as_str(), &it.partition_responses[0]));
+    results
+        .map(|(topic, it)| (topic, it.error_code, it.base_offset))
+        .collect()
+}
+
+fn verdict(user: &User) -> (i32, Value) {
+    let (code, envelope) = user.json(&["verdict", "--settle", "0s"]);
+    let findings = envelope["data"]["findings"].as_array().unwrap();
+    (code, findings.iter().map(|it| it["kind"].clone()).collect())
+}
+
+#[tokio::test]
+async fn errors_keep_the_order_of_requests_and_spare_other_topics() {
+    let (user, relay) = cluster();
+    data(
+        &user,
+        "net fail produce NOT_ENOUGH_REPLICAS --topic a --count 2",
+    );
+    assert_eq!(
+        data(&user, "faults")[0]["fault"],
+        "fail produce NOT_ENOUGH_REPLICAS --topic a --count 2"
+    );
+    let connection = Connection::open(relay, WITHIN).await.unwrap();
+    let mut both = produce("a");
+    both.topic_data.extend(produce("b").topic_data);
+    let pending =
+        [produce("b"), produce("a"), both, produce("a")].map(|it| connection.try_send(it).unwrap());
+    let responses = futures::future::try_join_all(pending).await.unwrap();
+    let all: Vec<_> = responses.iter().flat_map(results).collect();
+    assert_eq!(
+        all,
+        [
+            ("b", 0, 0),
+            ("a", 19, -1),
+            ("b", 0, 1),
+            ("a", 19, -1),
+            ("a", 0, 0)
+        ]
+    );
+    assert_eq!(verdict(&user), (1, json!(["unacked", "no-idempotence"])));
+}
+
+#[tokio::test]
+async fn other_requests_fail_and_then_succeed() {
+    let (user, relay) = cluster();
+    let admin = Admin::connect(relay, WITHIN).await.unwrap();
+    for api in [
+        "metadata",
+        "find-coordinator",
+        "init-producer-id",
+        "join-group",
+    ] {
+        data(
+            &user,
+            &format!("net fail {api} COORDINATOR_NOT_AVAILABLE --count 1"),
+        );
+    }
+    let errors = [
+        admin.metadata(None).await.unwrap().topics[0].error,
+        admin
+            .find_coordinator(CoordinatorOf::Group, "g")
+            .await
+            .unwrap_err()
+            .code(),
+        admin.init_producer_id().await.unwrap_err().code(),
+    ];
+    assert_eq!(errors, [Some(ErrorCode(15)); 3]);
+    data(&user, "net fail fetch NOT_LEADER_OR_FOLLOWER --count 1");
+    data(
+        &user,
+        "net fail offset-commit COORDINATOR_NOT_AVAILABLE --count 1",
+    );
+    data(&user, "produce a --count 3");
+    assert_eq!(
+        user.ok(&[
+            "consume",
+            "a",
+            "--group",
+            "g",
+            "--from-beginning",
+            "--max",
+            "3"
+        ])
+        .lines()
+        .count(),
+        3
+    );
+    assert_eq!(data(&user, "verdict")["clients"][0]["consumed"], 3);
+    assert_eq!(data(&user, "faults"), json!([]));
+}
+
+#[tokio::test]
+async fn a_lost_response_makes_a_duplicate_only_without_idempotence() {
+    let (user, relay) = cluster();
+    data(&user, "net lose-response produce");
+    data(&user, "produce a --count 1");
+    assert_eq!(verdict(&user), (0, json!([])));
+    data(&user, "net lose-response produce");
+    let request = produce("a");
+    let send = async || {
+        Connection::open(relay, WITHIN)
+            .await?
+            .call(request.clone(), WITHIN)
+            .await
+    };
+    assert!(matches!(send().await, Err(ClientError::Closed { .. })));
+    assert_eq!(results(&send().await.unwrap()), [("a", 0, 2)]);
+    assert_eq!(verdict(&user), (0, json!(["duplicate", "no-idempotence"])));
+}
+
+#[tokio::test]
+async fn links_are_slowed_cut_and_reset_for_the_named_client() {
+    let (user, relay) = cluster();
+    data(&user, "net cut client:another..1");
+    data(&user, "net slow client=leader 100ms");
+    let began = Instant::now();
+    let connection = Connection::open(relay, WITHIN).await.unwrap();
+    assert!(began.elapsed() >= Duration::from_millis(200));
+    data(&user, "net cut client:chronik-dev..1 --for 2s");
+    assert!(matches!(
+        connection.call(produce("a"), WITHIN).await,
+        Err(ClientError::Closed { .. })
+    ));
+    data(&user, "net reset client=all");
+    assert!(Connection::open(relay, WITHIN).await.is_err());
+    data(&user, "net heal");
+    let connection = Connection::open(relay, WITHIN).await.unwrap();
+    assert_eq!(
+        results(&connection.call(produce("a"), WITHIN).await.unwrap()),
+        [("a", 0, 0)]
+    );
+}
+
+#[tokio::test]
+async fn a_node_advertises_its_relay_which_listens_only_while_it_runs() {
+    let (user, relay) = cluster();
+    data(&user, "kill 1");
+    until("the relay refuses connections", async || {
+        TcpStream::connect(relay)
+            .await
+            .err()
+            .ok_or_else(String::new)
+    })
+    .await;
+    data(&user, "start 1");
+    let direct = format!(
+        "127.0.0.1:{}",
+        data(&user, "status")["nodes"][0]["ports"]["kafka"]
+    );
+    for address in [relay, direct.parse().unwrap()] {
+        assert_eq!(
+            admin::metadata(address, None, WITHIN)
+                .await
+                .unwrap()
+                .brokers[0]
+                .addr,
+            Some(relay)
+        );
+    }
+}
+
+#[tokio::test]
+async fn garbage_ends_its_connection_and_tls_makes_the_verdict_unknown() {
+    let (user, relay) = cluster();
+    for bytes in [
+        &b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03\0"[..],
+        b"GET / HTTP/1.1\r\n",
+        b"\0\0\0\x01\0",
+    ] {
+        let mut stream = TcpStream::connect(relay).await.unwrap();
+        stream.write_all(bytes).await.unwrap();
+        drop(
+            tokio::time::timeout(WITHIN, stream.read_to_end(&mut Vec::new()))
+                .await
+                .unwrap(),
+        );
+    }
+    data(&user, "produce a --count 1");
+    assert_eq!(verdict(&user), (7, json!(["undecided"])));
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn each_listener_names_its_own_address() {
+    let user = User::new();
+    let status = user.up(&["--listen-containers=127.0.0.2"]);
+    let port = &status["nodes"][0]["ports"]["kafka"];
+    for host in ["127.0.0.1", "127.0.0.2"] {
+        let address = format!("{host}:{port}");
+        let view = admin::metadata(address.parse().unwrap(), None, WITHIN)
+            .await
+            .unwrap();
+        assert_eq!(
+            view.brokers.iter().map(|it| &*it.host).collect::<Vec<_>>(),
+            [host; 3]
+        );
+        data(&user, &format!("topic create {host} --bootstrap {address}"));
+        data(
+            &user,
+            &format!("produce {host} --count 9 --bootstrap {address}"),
+        );
+    }
+}

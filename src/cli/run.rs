@@ -26,7 +26,7 @@ use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
 use crate::scenarios::report::Conclusion;
 use crate::supervisor::{
     ClusterEvent, ClusterHandle, ClusterName, ExitWatcher, LaunchRequest, ProcessGroup,
-    StdoutTarget, SupervisorProcess, send_to_group, sweep, user_command,
+    StdoutTarget, SupervisorProcess, send, send_to_group, sweep, user_command,
 };
 
 #[derive(Debug, clap::Args)]
@@ -135,13 +135,14 @@ async fn within_cluster(
         spec,
         handle,
         kill: Notify::new(),
+        ended: CancellationToken::new(),
     };
     let (exit, mut outcome) = if application.spec.client_links.is_some() {
         let (exit, injected) = application.run_under_faults(launched).await;
         let exit = exit?;
         let judged = async {
             injected?;
-            judge(printer, args, cluster).await
+            judge(printer, args, cluster, exit_code(exit)).await
         };
         match judged.await {
             Err(failure) if !exit.success() => (
@@ -154,24 +155,23 @@ async fn within_cluster(
     } else {
         (application.run(launched).await?, Outcome::new(json!({})))
     };
-    let code = exit
-        .code()
-        .unwrap_or_else(|| 128 + exit.signal().unwrap_or_default());
+    let code = exit_code(exit);
     outcome.data["exit_code"] = json!(code);
     if code != 0 {
         outcome.exit = Exit::Child(u8::try_from(code).unwrap_or(u8::MAX));
-        if !outcome.text.is_empty() {
-            outcome.text = format!(
-                "{}\nthe command itself failed with exit code {code}",
-                outcome.text
-            );
-        }
     }
     Ok(outcome)
 }
 
-async fn judge(printer: &Printer, args: &Args, cluster: &Cluster) -> CommandResult {
+fn exit_code(exit: ExitStatus) -> i32 {
+    exit.code()
+        .unwrap_or_else(|| 128 + exit.signal().unwrap_or_default())
+}
+
+async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> CommandResult {
     let mut options = args.verdict.options();
+    // SIGINT and SIGTERM are the usual ways to end a service.
+    options.failed_with = Some(code).filter(|code| ![0, 130, 143].contains(code));
     options.needs_faults = !args.faults.is_empty();
     let report = tokio::select! {
         report = verdict::check(cluster, &options) => report?,
@@ -203,6 +203,8 @@ struct Application<'a> {
     spec: ClusterSpec,
     handle: ClusterHandle,
     kill: Notify,
+    /// Ends the faults.
+    ended: CancellationToken,
 }
 
 impl Application<'_> {
@@ -219,15 +221,15 @@ impl Application<'_> {
             self.printer
                 .say(format!("--seed {seed} repeats the order of the faults"));
         }
-        let ended = CancellationToken::new();
+
         let driver = FaultDriver {
             handle: &self.handle,
             spec: &self.spec,
-            ended: &ended,
+            ended: &self.ended,
             kill_application: &self.kill,
         };
         let command = async {
-            let _cancels = ended.drop_guard_ref();
+            let _cancels = self.ended.drop_guard_ref();
             self.run(launched).await
         };
         let (exit, injected) = tokio::join!(command, driver.run(&self.args.faults, seed));
@@ -241,16 +243,26 @@ impl Application<'_> {
     async fn run(&self, launched: &mut SupervisorProcess) -> Result<ExitStatus, Failure> {
         let failed = |source| Failure::system("cannot wait for the command", &source);
         let mut interrupts = signal(SignalKind::interrupt()).map_err(failed)?;
-        let ((mut child, mut group), mut is_interrupted) = (self.spawn()?, false);
+        let mut terminations = signal(SignalKind::terminate()).map_err(failed)?;
+        let (mut child, mut group) = self.spawn()?;
         loop {
             tokio::select! {
                 biased;
                 ended = child.wait() => return ended.map_err(failed),
-                _ = interrupts.recv() => if group.is_some() {
-                    is_interrupted = true;
-                    send_to_group(&child, Signal::SIGINT).map_err(failed)?;
-                },
-                () = self.kill.notified(), if !is_interrupted => {
+                _ = interrupts.recv() => {
+                    let is_second = self.ended.is_cancelled();
+                    self.ended.cancel();
+                    if group.is_some() {
+                        let signal = if is_second { Signal::SIGKILL } else { Signal::SIGINT };
+                        send_to_group(&child, signal).map_err(failed)?;
+                    }
+                }
+                _ = terminations.recv() => {
+                    self.ended.cancel();
+                    let forward = if group.is_some() { send_to_group } else { send };
+                    forward(&child, Signal::SIGTERM).map_err(failed)?;
+                }
+                () = self.kill.notified(), if !self.ended.is_cancelled() => {
                     send_to_group(&child, Signal::SIGKILL).map_err(failed)?;
                     child.wait().await.map_err(failed)?;
                     self.handle.note_application_kill().await?;
@@ -293,7 +305,7 @@ impl Application<'_> {
         match event {
             ClusterEvent::NodeExited { unasked: true, .. } => self.printer.warn(text()),
             ClusterEvent::NodeExited { .. }
-            | ClusterEvent::NodeReady { .. }
+            | ClusterEvent::NodeSpawned { .. }
             | ClusterEvent::FaultsChanged { .. }
                 if !self.args.faults.is_empty() =>
             {

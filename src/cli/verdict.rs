@@ -11,7 +11,7 @@ use super::outcome::{CommandResult, Exit, Failure, Outcome};
 use super::printer::Printer;
 use super::render::Style;
 use super::runtime::block_on;
-use crate::model::parse_duration;
+use crate::model::{defaults, parse_duration};
 use crate::scenarios::ScenarioError;
 use crate::scenarios::application::report::{
     ApplicationReport, FindingKind, NOT_VISIBLE, Severity,
@@ -62,9 +62,9 @@ pub struct VerdictArgs {
         help_heading = "Verdict"
     )]
     allow: Vec<FindingKind>,
-    /// Longest wait until the topics are quiet
-    #[arg(long, default_value = "10s", value_name = "TIME", value_parser = parse_duration, help_heading = "Verdict")]
-    settle: Duration,
+    /// Longest wait until the topics are quiet [default: 10s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = "Verdict")]
+    settle: Option<Duration>,
     /// Write report.html to this directory
     #[arg(long, value_name = "DIR", help_heading = "Verdict")]
     pub report: Option<PathBuf>,
@@ -72,7 +72,11 @@ pub struct VerdictArgs {
 
 impl VerdictArgs {
     pub fn are_given(&self) -> bool {
-        self.strict || self.report.is_some() || !self.expect.is_empty() || !self.allow.is_empty()
+        self.strict
+            || self.settle.is_some()
+            || self.report.is_some()
+            || !self.expect.is_empty()
+            || !self.allow.is_empty()
     }
 
     pub fn options(&self) -> VerdictOptions {
@@ -80,8 +84,8 @@ impl VerdictArgs {
             rules: self.expect.clone(),
             strict: self.strict,
             allowed: self.allow.clone(),
-            settle: self.settle,
-            needs_faults: false,
+            settle: self.settle.unwrap_or(defaults::SETTLE),
+            ..VerdictOptions::default()
         }
     }
 }

@@ -109,6 +109,8 @@ pub const LIKE_KAFKA: &str = "election.delay.ms=9000";
 pub const BETWEEN_FAULTS: Duration = Duration::from_secs(2);
 /// Duration of `--faults long-outage`: longer than the default request timeout of Kafka's clients.
 pub const LONG_OUTAGE: Duration = Duration::from_secs(35);
+/// Default of `--settle`: time for a service to reconnect and to finish its last records.
+pub const SETTLE: Duration = Duration::from_secs(10);
 /// A group with lag that has not fetched for this long after a fault counts as stuck.
 pub const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// Duration of `scenario chaos` without `--for`: about eight rounds of faults.

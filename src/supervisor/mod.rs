@@ -43,8 +43,8 @@ pub use process::launcher::{
 };
 pub use process::log_tail::{escape, is_error, last_line};
 pub use process::spawn::{
-    ExitWatcher, ProcessGroup, Spawner, StdoutTarget, exec_engine, send_to_group, shell_command,
-    user_command,
+    ExitWatcher, ProcessGroup, Spawner, StdoutTarget, exec_engine, send, send_to_group,
+    shell_command, user_command,
 };
 pub use process::{exit::LastErrors, exit::ProcessExit, termination_signals::TerminationSignals};
 pub use run::supervise;

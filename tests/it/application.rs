@@ -96,3 +96,13 @@ fn a_cluster_ends_with_its_stdin() {
     gone_within(&pids(&ready["data"]), Duration::from_secs(20));
     assert!(up.wait().unwrap().success());
 }
+
+#[test]
+fn sigterm_reaches_the_command() {
+    let script = "trap 'kill $!; exit 9' TERM; sleep 60 & kill $PPID; wait";
+    let (code, verdict) = run(&User::new(), "--faults leader-kill", script);
+    assert_eq!(
+        (code, &verdict["findings"][0]["kind"]),
+        (9, &"command-failed".into())
+    );
+}

@@ -375,6 +375,7 @@ mod tests {
         let checks: std::collections::BTreeSet<&str> =
             findings.iter().map(|finding| finding.check).collect();
         let expected = [
+            "containers",
             "disk space",
             "disk sync",
             "ipv6",

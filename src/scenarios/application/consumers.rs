@@ -61,6 +61,11 @@ pub fn check(traffic: &Traffic, topics: &Topics, clients: &mut [ClientSummary]) 
         let Some(first) = repeats.first() else {
             continue;
         };
+        // A consumer goes back after an aborted transaction, which has had no effect.
+        let mut commits = traffic.commits.iter().filter(|it| it.transactional);
+        if commits.any(|it| client.groups.iter().any(|group| **group == *it.group)) {
+            continue;
+        }
         let rebalances = traffic
             .incidents
             .iter()
@@ -87,7 +92,7 @@ pub fn check(traffic: &Traffic, topics: &Topics, clients: &mut [ClientSummary]) 
             )
         });
         findings.push(finding.examples(examples).detail(
-            "processing must tolerate this; earlier commits (auto.commit.interval.ms) reduce it",
+            "processing must tolerate this; prefetches and other readers with this client.id count, too",
         ));
     }
     findings.extend(skipped(traffic, &fetched));
@@ -130,7 +135,7 @@ fn skipped(traffic: &Traffic, fetched: &FetchedByGroup<'_>) -> impl Iterator<Ite
     })
 }
 
-/// A group whose members have all left is finished, not stuck.
+/// The time after the last member has left does not count.
 fn stuck(
     traffic: &Traffic,
     topics: &Topics,
@@ -141,9 +146,8 @@ fn stuck(
         .clients
         .iter()
         .filter(|it| it.groups.contains(group));
-    let member = members
-        .max_by_key(|it| it.last_fetch)
-        .filter(|it| !it.left.contains(group))?;
+    let member = members.max_by_key(|it| it.last_fetch)?;
+    let until = member.left.get(group).unwrap_or(&traffic.now);
     let last_fetch = member.last_fetch?;
     // The fault that the group did not recover from. It may have fetched once more after its end.
     let healed = traffic
@@ -152,9 +156,7 @@ fn stuck(
         .map(|it| it.ended)
         .collect::<Option<Vec<_>>>()?;
     let next = healed.iter().filter(|ended| **ended >= last_fetch).min();
-    let idle = traffic
-        .now
-        .saturating_sub(last_fetch.max(*next.or(healed.last())?));
+    let idle = until.saturating_sub(last_fetch.max(*next.or(healed.last())?));
     let lags = fetched
         .iter()
         .filter(|((of, _), _)| *of == group)

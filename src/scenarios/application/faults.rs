@@ -48,7 +48,7 @@ pub enum ApplicationFault {
 pub struct FaultDriver<'a> {
     pub handle: &'a ClusterHandle,
     pub spec: &'a ClusterSpec,
-    /// Cancelled when the command has ended.
+    /// Cancelled when the command has ended, or was asked to.
     pub ended: &'a CancellationToken,
     /// Asks the caller to kill the command and to start it again.
     pub kill_application: &'a Notify,
@@ -57,6 +57,15 @@ pub struct FaultDriver<'a> {
 impl FaultDriver<'_> {
     /// Returns when the command has ended and all faults are healed.
     pub async fn run(&self, faults: &[ApplicationFault], seed: u64) -> Result<(), ControlError> {
+        let injected = self.repeat(faults, seed).await;
+        if injected.is_ok() {
+            // The command may inject faults itself.
+            self.ended.cancelled().await;
+        }
+        injected.and(self.heal().await)
+    }
+
+    async fn repeat(&self, faults: &[ApplicationFault], seed: u64) -> Result<(), ControlError> {
         use ApplicationFault::{
             AppKill, Chaos, LeaderKill, LostResponses, NetworkPartition, RollingRestart,
         };
@@ -84,9 +93,7 @@ impl FaultDriver<'_> {
             self.hold(BETWEEN_FAULTS).await;
             records = self.handle.activity().await?.records;
         }
-        // The command may inject faults itself.
-        self.ended.cancelled().await;
-        self.heal().await
+        Ok(())
     }
 
     /// Waits until clients have used more than `records` records, and returns the leader of the latest

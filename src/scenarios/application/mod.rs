@@ -35,6 +35,8 @@ pub struct VerdictOptions {
     pub settle: Duration,
     /// Whether faults were requested.
     pub needs_faults: bool,
+    /// The exit code of the application's command, if it failed.
+    pub failed_with: Option<i32>,
 }
 
 /// Waits until the topics are quiet, and checks them. A client that is still connected may be about
@@ -46,13 +48,15 @@ pub async fn verdict(
 ) -> Result<ApplicationReport, ScenarioError> {
     let (reader, deadline) = (TopicReader::new(spec), Instant::now() + options.settle);
     let mut waits = !options.rules.is_empty();
+    let first_ends = reader.rule_ends(&options.rules).await?;
     loop {
-        let is_connected = handle.activity().await?.open_connections > 0;
-        if waits {
-            reader.wait_until_quiet(&options.rules, deadline).await?;
-        }
+        let is_busy = waits && !reader.wait_until_quiet(&options.rules, deadline).await?;
         let traffic = handle.traffic().await?;
-        let topics = reader.read(&traffic, &options.rules).await?;
+        let is_connected = traffic.open_connections > 0;
+        let mut topics = reader.read(&traffic, &options.rules).await?;
+        if is_busy && is_connected {
+            topics.input_ends.clone_from(&first_ends);
+        }
         let report = check(traffic, &topics, options);
         let is_missing = |it: &Finding| {
             it.severity == Severity::Error
@@ -75,6 +79,12 @@ fn check(traffic: Traffic, topics: &Topics, options: &VerdictOptions) -> Applica
         .map(|rule| rule.check(&traffic, topics, &mut findings))
         .collect();
     findings.extend(missing_evidence(&traffic, options));
+    let failed = options
+        .failed_with
+        .map(|code| format!("the command exited with code {code}"));
+    findings.extend(
+        failed.map(|message| Finding::new(FindingKind::CommandFailed, "this run", message)),
+    );
     for finding in &mut findings {
         if options.allowed.contains(&finding.kind) {
             finding.severity = Severity::Warning;
@@ -116,7 +126,7 @@ fn missing_evidence(traffic: &Traffic, options: &VerdictOptions) -> Vec<Finding>
                 .detail("does the application connect to $KAFKA_BOOTSTRAP_SERVERS?"),
         );
     } else if options.needs_faults && traffic.faults.is_empty() {
-        let message = String::from("the command ended before the first fault: let it run longer");
+        let message = String::from("no fault took effect before the command ended");
         findings.push(finding(FindingKind::NoFault, message));
     }
     findings

@@ -167,14 +167,27 @@ impl<'a> ProducerCheck<'a> {
                 undecided.push(attempt);
             }
         }
+        let is_broken = self.traffic.faults.iter().any(|it| it.ended.is_none());
+        let pending = if is_broken && self.traffic.open_connections > 0 {
+            std::mem::take(&mut missing)
+        } else {
+            Vec::new()
+        };
+        let pending = self.about(
+            FindingKind::Undecided,
+            "may still be retried: heal the faults first",
+            &pending,
+        );
         let missing = self.about(FindingKind::Unacked, "sent, not stored, and not sent again", &missing).map(|it| {
             it.detail("check the result of each send, flush before the exit; see retries and delivery.timeout.ms")
                 .detail("if the application reports such failures to its caller, use --allow unacked")
         });
         let message = "without an acknowledgement may be lost, or removed by deletion, retention or compaction";
-        missing
-            .into_iter()
-            .chain(self.about(FindingKind::Undecided, message, &undecided))
+        missing.into_iter().chain(pending).chain(self.about(
+            FindingKind::Undecided,
+            message,
+            &undecided,
+        ))
     }
 
     fn is_complete(&self, partition: &Partition) -> bool {
@@ -186,17 +199,33 @@ impl<'a> ProducerCheck<'a> {
 
     /// A retry has the same checksum or, if the client has built a new batch, the same first timestamp.
     fn was_acked_later(&self, batch: &SentBatch) -> bool {
+        self.acked_later(batch)
+            .any(|it| it.timestamp_ms == batch.timestamp_ms)
+    }
+
+    fn acked_later(&self, batch: &SentBatch) -> impl Iterator<Item = &&SentBatch> {
         let later = &self.batches[self.batches.partition_point(|it| it.ended < batch.ended)..];
-        later.iter().any(|it| {
-            it.timestamp_ms == batch.timestamp_ms
-                && it.partition == batch.partition
-                && it.acked().is_some()
-        })
+        later
+            .iter()
+            .filter(|it| it.partition == batch.partition && it.acked().is_some())
     }
 
     fn was_killed_after(&self, batch: &SentBatch) -> bool {
         let mut kills = self.traffic.faults.iter().filter(|it| it.kills_application);
-        kills.any(|kill| (batch.sent..batch.ended + RETRY_WITHIN).contains(&kill.began))
+        let kill =
+            kills.find(|kill| (batch.sent..batch.ended + RETRY_WITHIN).contains(&kill.began));
+        // A client that goes on with other records has given up. Without idempotence they may overtake a retry.
+        let retried_by = batch.ended
+            + if batch.idempotent {
+                Duration::ZERO
+            } else {
+                RETRY_WITHIN / 2
+            };
+        kill.is_some_and(|kill| {
+            !self.acked_later(batch).any(|it| {
+                (retried_by..kill.began).contains(&it.sent) && it.timestamp_ms > batch.timestamp_ms
+            })
+        })
     }
 
     /// Batches that only the leader had acked, and whose offset is free or used by another batch.
@@ -259,7 +288,10 @@ impl<'a> ProducerCheck<'a> {
                     .iter()
                     .map(|it| stored.last[&(partition, *it)]);
                 let later: Vec<i64> = copies.filter(|offset| *offset > first).collect();
-                if let Some(again) = later.first() {
+                // Work that a restarted application repeats is no retry.
+                if let Some(again) = later.first()
+                    && !(batch.idempotent && self.was_killed_after(batch))
+                {
                     twice.push((
                         batch,
                         later.len() as u64,
@@ -269,7 +301,7 @@ impl<'a> ProducerCheck<'a> {
             }
         }
         let message = if twice.iter().all(|(batch, ..)| batch.idempotent) {
-            "written twice: idempotence does not cover a second send or a restart; see transactional.id"
+            "written twice: idempotence does not cover a second send; let the client retry instead"
         } else {
             "written twice by retries: set enable.idempotence=true"
         };

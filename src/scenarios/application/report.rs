@@ -11,9 +11,9 @@ use crate::supervisor::traffic::{Client, Traffic};
 pub const EXAMPLES: usize = 3;
 /// What a verdict cannot contain.
 pub const NOT_VISIBLE: [&str; 5] = [
-    "records that expired in a client's buffer before they were sent, unless --expect misses them",
+    "records that expired in a client's buffer before they were sent; only --expect finds those",
     "whether a fetched record was processed: consumed means fetched",
-    "whether the application reported a failed send to its caller",
+    "whether the application reported a failed send or an aborted transaction to its caller",
     "the loss of a record if another one in its topic has the same key and value",
     "which of several clients with the same client.id sent a request",
 ];
@@ -50,6 +50,7 @@ pub struct RuleSummary {
     pub rule: String,
     /// The number of different keys in the input topic.
     pub keys: u64,
+    pub records: u64,
     pub holds: bool,
 }
 
@@ -78,6 +79,8 @@ pub enum FindingKind {
     Unacked,
     #[value(skip)]
     Lost,
+    #[value(skip)]
+    CommandFailed,
     #[value(skip)]
     MissingOutput,
     #[value(skip)]
@@ -122,7 +125,12 @@ impl Finding {
             Lost, MissingOutput, NoTraffic, RepeatedOutput, StuckGroup, Unacked, Undecided,
         };
         let severity = match kind {
-            Unacked | Lost | MissingOutput | RepeatedOutput | StuckGroup => Severity::Error,
+            FindingKind::CommandFailed
+            | Unacked
+            | Lost
+            | MissingOutput
+            | RepeatedOutput
+            | StuckGroup => Severity::Error,
             NoTraffic | Undecided => Severity::Unknown,
             _ => Severity::Warning,
         };
@@ -232,19 +240,34 @@ impl ApplicationReport {
             });
         }
         for rule in &self.rules {
-            let holds = rule
-                .holds
-                .then(|| ("✓ holds", format!("for {}", several(rule.keys, "key"))));
+            let holds = rule.holds.then(|| {
+                (
+                    "✓ holds",
+                    format!(
+                        "for {} in {}",
+                        several(rule.keys, "key"),
+                        several(rule.records, "record")
+                    ),
+                )
+            });
             sections.push(Section {
                 title: rule.rule.clone(),
                 facts: holds.into_iter().collect(),
                 findings: about(&rule.rule),
             });
         }
-        let faults = self.traffic.faults.len() as u64;
+        let faults = &self.traffic.faults;
+        let first = faults
+            .iter()
+            .take(EXAMPLES)
+            .map(|it| format!("{} at {}", it.name, moment(it.began)));
+        let more = (faults.len() > EXAMPLES).then(|| format!("{} more", faults.len() - EXAMPLES));
+        let faults = first
+            .chain(more)
+            .reduce(|all, next| format!("{all}; {next}"));
         sections.push(Section {
             title: String::from("this run"),
-            facts: vec![("injected", several(faults, "fault"))],
+            facts: vec![("faults", faults.unwrap_or_else(|| "none".into()))],
             findings: left,
         });
         sections.retain(|it| !it.facts.is_empty() || !it.findings.is_empty());

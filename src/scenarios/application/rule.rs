@@ -114,6 +114,14 @@ impl Rule {
         findings: &mut Vec<Finding>,
     ) -> RuleSummary {
         let (mut inputs, outputs) = (self.input.records(topics), self.output.records(topics));
+        inputs.retain(|_, all| {
+            all.iter().any(|(partition, offset)| {
+                topics
+                    .input_ends
+                    .get(*partition)
+                    .is_none_or(|end| offset < end)
+            })
+        });
         let keyless = inputs.shift_remove(&None).map_or(0, |it| it.len() as u64);
         let check = RuleCheck {
             rule: self,
@@ -121,12 +129,26 @@ impl Rule {
             outputs,
             times: RecordTimes::new(traffic),
         };
-        let broken = [check.undecided(keyless), check.missing(), check.repeated()];
+        let mut missing = check.missing();
+        let is_shortened = topics
+            .logs
+            .values()
+            .any(|log| log.keys.contains_key(&self.output) && !log.is_complete);
+        if is_shortened && (missing.is_some() || self.exactly_once) {
+            let message = "retention, compaction or a deletion has removed records of the output";
+            missing = Some(Finding::new(
+                FindingKind::Undecided,
+                &self.to_string(),
+                message,
+            ));
+        }
+        let broken = [check.undecided(keyless), missing, check.repeated()];
         let holds = broken.iter().all(Option::is_none);
         findings.extend(broken.into_iter().flatten().chain(check.early_commits()));
         RuleSummary {
             rule: self.to_string(),
             keys: check.inputs.len() as u64,
+            records: check.inputs.values().map(|all| all.len() as u64).sum(),
             holds,
         }
     }

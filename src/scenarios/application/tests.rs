@@ -198,6 +198,14 @@ fn a_failed_record_must_be_stored_or_sent_again() {
 
 #[test]
 fn a_killed_client_cannot_retry() {
+    let goes_on = run()
+        .failed("a")
+        .acked("b")
+        .last(|it| (it.timestamp_ms, it.sent) = (1, Duration::from_millis(1)));
+    goes_on
+        .with(|it| it.traffic.now /= 2)
+        .fault("app-kill")
+        .finds(&[Unacked]);
     run().failed("a").fault("app-kill").finds(&[]);
     run()
         .failed("a")
@@ -286,6 +294,7 @@ fn a_group_fetches_each_offset_once() {
 
 #[test]
 fn a_group_with_lag_must_fetch_after_a_fault() {
+    let left = |at| [("billing".into(), Duration::from_secs(at))].into();
     let at = |offset| run().stored("in", "ab").fetched(0, offset).fault("kill");
     at(1).after(30).finds(&[StuckGroup]);
     at(1).after(20).fault("kill").after(20).finds(&[StuckGroup]);
@@ -293,8 +302,12 @@ fn a_group_with_lag_must_fetch_after_a_fault() {
     at(2).after(30).finds(&[]);
     at(1)
         .after(30)
-        .with(|it| it.traffic.clients[0].left = ["billing".into()].into())
+        .with(|it| it.traffic.clients[0].left = left(30))
         .finds(&[]);
+    at(1)
+        .after(30)
+        .with(|it| it.traffic.clients[0].left = left(31))
+        .finds(&[StuckGroup]);
 }
 
 #[test]
@@ -346,4 +359,59 @@ fn an_idle_producer_has_no_outage() {
         run.last(|it| it.timestamp_ms = created_ms).report().clients[0].outage_ms
     };
     assert_eq!((outage(1_000), outage(10_000)), (Some(9_000.0), None));
+}
+
+#[test]
+fn topics_are_not_read_from_a_deposed_leader() {
+    use crate::client::admin::{ClusterView, PartitionView, TopicView};
+    use crate::model::NodeId;
+    let view = |leader, epoch| {
+        let partitions = vec![PartitionView {
+            index: 0,
+            leader: Some(NodeId(leader)),
+            epoch,
+            replicas: Vec::new(),
+            isr: Vec::new(),
+            error: None,
+        }];
+        ClusterView {
+            cluster_id: None,
+            controller: None,
+            brokers: Vec::new(),
+            topics: vec![TopicView {
+                name: "a".into(),
+                id: None,
+                internal: false,
+                error: None,
+                partitions,
+            }],
+        }
+    };
+    assert_eq!(topics::newest(view(1, 4), view(2, 5)), view(2, 5));
+    assert_eq!(topics::newest(view(2, 5), view(1, 4)), view(2, 5));
+}
+
+#[test]
+fn unfinished_work_and_removed_records_are_no_errors() {
+    let behind = || run().expect("in -> out").stored("in", "ab").acked("a");
+    behind().finds(&[MissingOutput]);
+    behind()
+        .with(|it| it.topics.input_ends = [(partition("in"), 1)].into())
+        .finds(&[]);
+    behind()
+        .with(|it| {
+            it.topics
+                .logs
+                .get_mut(&partition("out"))
+                .unwrap()
+                .is_complete = false;
+        })
+        .finds(&[Undecided]);
+    let retrying =
+        |it: &mut Run| (it.traffic.faults[0].ended, it.traffic.open_connections) = (None, 1);
+    run()
+        .fault("kill")
+        .failed("a")
+        .with(retrying)
+        .finds(&[Undecided]);
 }

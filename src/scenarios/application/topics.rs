@@ -1,16 +1,18 @@
 //! Reads the topics after a run. It uses the nodes' own ports, so the relays do not record it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::rule::{Rule, Side};
-use crate::client::admin::{Admin, ClusterView, OffsetSpec};
+use crate::client::admin::{self, Admin, ClusterView, OffsetSpec};
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
-use crate::client::{Connection, ErrorCode, bootstrap};
+use crate::client::{Connection, ErrorCode};
 use crate::model::ClusterSpec;
 use crate::protocol::records::{BatchHeader, Batches, Record, records};
 use crate::scenarios::error::{ScenarioError, until};
@@ -32,6 +34,8 @@ pub struct Topics {
     pub ends: BTreeMap<Partition, i64>,
     /// The partitions of each topic that a check needs.
     pub logs: BTreeMap<Partition, PartitionLog>,
+    /// Set if the topics did not become quiet: rules ignore the inputs from these offsets on.
+    pub input_ends: BTreeMap<Partition, i64>,
 }
 
 #[derive(Debug, Default)]
@@ -49,15 +53,6 @@ pub struct StoredBatch {
     pub offset: i64,
     pub timestamp_ms: i64,
     pub digests: Vec<u64>,
-}
-
-impl Topics {
-    pub fn of<'a>(
-        &'a self,
-        topic: &'a str,
-    ) -> impl Iterator<Item = (&'a Partition, &'a PartitionLog)> {
-        self.logs.iter().filter(move |(it, _)| &*it.topic == topic)
-    }
 }
 
 impl PartitionLog {
@@ -95,6 +90,21 @@ fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
     })
 }
 
+pub fn newest(mut all: ClusterView, other: ClusterView) -> ClusterView {
+    for topic in other.topics {
+        let Some(known) = all.topics.iter_mut().find(|it| it.name == topic.name) else {
+            all.topics.push(topic);
+            continue;
+        };
+        known.partitions.extend(topic.partitions);
+        known
+            .partitions
+            .sort_by_key(|it| (it.index, Reverse(it.epoch), it.leader.is_none()));
+        known.partitions.dedup_by_key(|it| it.index);
+    }
+    all
+}
+
 /// The sides of the rules that mean this topic.
 fn sides_in(rules: &[Rule], view: &ClusterView, topic: &str) -> impl Iterator<Item = Side> {
     let sides = rules.iter().flat_map(|rule| [&rule.input, &rule.output]);
@@ -116,29 +126,37 @@ impl TopicReader {
         }
     }
 
-    /// Returns at the deadline, too.
+    /// The high watermarks of the topics of the rules.
+    pub async fn rule_ends(
+        &self,
+        rules: &[Rule],
+    ) -> Result<BTreeMap<Partition, i64>, ScenarioError> {
+        until("the topics can be read", self.limit, async || {
+            let view = self.view().await?;
+            self.ends(&view, |it| {
+                sides_in(rules, &view, &it.topic).next().is_some()
+            })
+            .await
+        })
+        .await
+    }
+
+    /// Returns false if the deadline passes first.
     pub async fn wait_until_quiet(
         &self,
         rules: &[Rule],
         deadline: Instant,
-    ) -> Result<(), ScenarioError> {
+    ) -> Result<bool, ScenarioError> {
         let (mut polls, mut last) = (tokio::time::interval(QUIET), None);
         while polls.tick().await < deadline {
-            let ends = until("the topics can be read", self.limit, async || {
-                let view = self.view().await?;
-                self.ends(&view, |it| {
-                    sides_in(rules, &view, &it.topic).next().is_some()
-                })
-                .await
-            });
-            let ends = Some(ends.await?);
+            let ends = Some(self.rule_ends(rules).await?);
             if ends == last {
-                break;
+                return Ok(true);
             }
             last = ends;
             polls.reset();
         }
-        Ok(())
+        Ok(false)
     }
 
     pub async fn read(&self, traffic: &Traffic, rules: &[Rule]) -> Result<Topics, ScenarioError> {
@@ -150,13 +168,7 @@ impl TopicReader {
         let unsure: BTreeSet<_> = unsure.map(|it| &it.partition.topic).collect();
         until("the topics can be read", self.limit, async || {
             let (view, mut logs) = (self.view().await?, BTreeMap::new());
-            // Inputs first: a running application may still add records to both topics of a rule.
-            let mut all: Vec<_> = partitions(&view).collect();
-            all.sort_by_key(|it| {
-                sides_in(rules, &view, &it.topic)
-                    .any(|side| rules.iter().any(|rule| rule.output == side))
-            });
-            for partition in all {
+            for partition in partitions(&view) {
                 let mut log = PartitionLog::new(sides_in(rules, &view, &partition.topic));
                 if unsure.contains(&partition.topic) || !log.keys.is_empty() {
                     read_log(self.leader(&view, &partition)?, &partition, &mut log).await?;
@@ -164,16 +176,24 @@ impl TopicReader {
                 }
             }
             let ends = self.ends(&view, |it| fetched.contains(it)).await?;
-            Ok(Topics { ends, logs })
+            Ok(Topics {
+                ends,
+                logs,
+                input_ends: BTreeMap::new(),
+            })
         })
         .await
     }
 
+    /// Asks all nodes, and keeps the highest epoch of each partition. A leader that was isolated a moment
+    /// ago may not know yet that it was replaced, and lacks the newest records.
     async fn view(&self) -> Result<ClusterView, String> {
-        let (admin, _) = bootstrap::any(&self.brokers, ANSWER_WITHIN)
-            .await
-            .map_err(text)?;
-        admin.metadata(None).await.map_err(text)
+        let asked = self
+            .brokers
+            .iter()
+            .map(|broker| admin::metadata(*broker, None, ANSWER_WITHIN));
+        let views = join_all(asked).await.into_iter().flatten();
+        views.reduce(newest).ok_or_else(|| "no node answers".into())
     }
 
     fn leader(&self, view: &ClusterView, partition: &Partition) -> Result<SocketAddr, String> {

@@ -62,8 +62,7 @@ impl Supervisor {
             Command::Break(fault, lasting) => return self.break_links(fault, lasting),
             Command::BreakClients(fault, lasting) => {
                 let clients = self
-                    .clients
-                    .as_ref()
+                    .client_links()
                     .ok_or_else(|| no_client_links(&self.spec.name))?;
                 let injected = clients.apply(fault, lasting);
                 return injected.map_err(|error| self.refused(&error));
@@ -72,7 +71,9 @@ impl Supervisor {
                 if let Some(clients) = &self.clients {
                     clients.end_faults(|_| true);
                 }
-                if let Some(relays) = &mut self.relays {
+                if let Some(relays) = &mut self.relays
+                    && !relays.faults().is_empty()
+                {
                     relays.heal_all();
                 }
             }

@@ -156,7 +156,7 @@ impl Supervisor {
         ControlContext {
             engine: self.spec.engine.clone(),
             election_delay: self.spec.settings.election_delay(),
-            traffic: self.clients.as_ref().map(ClientRelays::recorder),
+            traffic: self.client_links().map(ClientRelays::recorder),
             events: self.events.clone(),
             status: self.status.subscribe(),
             cluster_events: self.cluster_events.clone(),
@@ -219,6 +219,11 @@ impl Supervisor {
         }
     }
 
+    /// The relays for clients, if all clients pass through them, not only those in containers.
+    fn client_links(&self) -> Option<&ClientRelays> {
+        self.spec.client_links.as_ref().and(self.clients.as_ref())
+    }
+
     fn emit(&self, event: ClusterEvent) {
         // This fails only if there are no listeners.
         drop(self.cluster_events.send(event));
@@ -231,8 +236,7 @@ impl Supervisor {
     fn publish(&self) {
         let status = self.status();
         if let Some(clients) = &self.clients {
-            let faults: Vec<&str> = status.faults.iter().map(|it| it.fault.as_str()).collect();
-            clients.recorder().lock().set_faults(&faults);
+            clients.record_faults(&status.faults);
         }
         self.status.send_replace(Arc::new(status));
     }

@@ -127,11 +127,12 @@ impl ClientConnection {
         mut node: WriteHalf<'_>,
         queue: mpsc::Sender<QueuedRequest<'a>>,
     ) -> io::Result<()> {
-        let mut is_cut = false;
+        let (mut is_cut, mut has_fetched) = (false, false);
         while let Some(mut bytes) = requests.next(self).await {
             is_cut |= self.drops(&ClientEffect::CutRequests);
             let (mut pending, mut needs_response) = (None, true);
             if let Some((api, frame::Request { head, body, .. })) = self.decode(&bytes) {
+                has_fetched |= api == ApiKey::Fetch;
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
                 let rejection = self.use_fault(api, |effect| match effect {
                     ClientEffect::Fail(filter, code) if !is_cut => {
@@ -172,6 +173,9 @@ impl ClientConnection {
                 queue.send(pending).await.map_err(|_| reset())?;
             }
             node.write_all(&bytes).await?;
+        }
+        if has_fetched {
+            self.observer.consumer_closed();
         }
         Ok(())
     }
@@ -294,7 +298,10 @@ impl ClientConnection {
                 };
                 if result.is_none() && filter.api.key() == api && self.is_hit_by(fault) {
                     result = apply(&fault.effect);
-                    *used = used.saturating_add(result.is_some().into());
+                    if result.is_some() {
+                        *used = used.saturating_add(1);
+                        self.route.recorder.lock().begin_fault(&fault.to_string());
+                    }
                 }
                 filter.count == Some(*used)
             });

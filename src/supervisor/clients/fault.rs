@@ -138,7 +138,10 @@ impl fmt::Display for ClientFault {
         let Some(filter) = self.effect.filter() else {
             return Ok(());
         };
-        let count = filter.count.map(|count| count.to_string());
+        let count = filter
+            .count
+            .filter(|count| *count > 1 || matches!(self.effect, ClientEffect::Fail(..)))
+            .map(|count| count.to_string());
         for (flag, value) in [
             ("topic", &filter.topic),
             ("client", &self.client),

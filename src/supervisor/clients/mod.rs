@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use super::error::{ControlError, ControlErrorCode, Problem};
 use super::network::{FaultError, MAX_DELAY, MAX_FAULTS, RelayRuntime};
+use super::status::FaultView;
 use crate::model::{ClientListener, ClusterSpec, NodeId};
 use crate::ports::{BindError, accept, bind_address};
 use connection::ClientRoute;
@@ -66,7 +67,10 @@ impl ClientRelays {
             listeners,
             max_connections: spec.settings.max_connections(),
             faults: watch::Sender::default(),
-            recorder: SharedRecorder::new(),
+            recorder: spec
+                .client_links
+                .as_ref()
+                .map_or_else(SharedRecorder::off, |_| SharedRecorder::new()),
             open: BTreeMap::new(),
             runtime: RelayRuntime::open("client-relays")?,
         }))
@@ -110,8 +114,7 @@ impl ClientRelays {
                 .ok_or(FaultError::TooLong(lasting))
         };
         let until = lasting.map(end).transpose()?;
-        // A fault with a count may be over before the supervisor publishes its next status.
-        self.recorder.lock().begin_fault(&fault.to_string());
+
         let active = ActiveClientFault {
             fault,
             until,
@@ -128,6 +131,18 @@ impl ClientRelays {
 
     pub fn faults(&self) -> Vec<ActiveClientFault> {
         self.faults.borrow().clone()
+    }
+
+    /// Updates the faults in the recording. A fault for requests counts from the first one that it hits.
+    pub fn record_faults(&self, active: &[FaultView]) {
+        let faults = self.faults.borrow();
+        let unused = faults
+            .iter()
+            .filter(|it| it.used == 0 && it.fault.effect.filter().is_some());
+        let unused: Vec<String> = unused.map(|it| it.fault.to_string()).collect();
+        let names = active.iter().filter(|it| !unused.contains(&it.fault));
+        let names: Vec<&str> = names.map(|it| it.fault.as_str()).collect();
+        self.recorder.lock().set_faults(&names);
     }
 
     pub fn watch(&self) -> watch::Receiver<Vec<ActiveClientFault>> {

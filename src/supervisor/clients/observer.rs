@@ -144,19 +144,26 @@ impl ConnectionObserver {
                     it.client_software_name, it.client_software_version
                 ));
             }
-            RequestKind::Fetch(_) => client.last_fetch = Some(sent),
+            RequestKind::Fetch(_) => {
+                client.last_fetch = Some(sent);
+                if client.leaves_silently {
+                    client.left.clear();
+                }
+            }
             RequestKind::JoinGroup(it) => {
                 client.groups.insert(it.group_id.to_string());
                 client.left.remove(it.group_id.as_str());
+                client.leaves_silently =
+                    it.group_instance_id.is_some() || client.id.contains("-StreamThread-");
             }
-            // A consumer that has not joined with JoinGroup does not send LeaveGroup either.
+
             RequestKind::OffsetCommit(it)
                 if client.last_fetch.is_some() && !client.groups.contains(it.group_id.as_str()) =>
             {
                 client.groups.insert(it.group_id.to_string());
-                client.left.insert(it.group_id.to_string());
+                client.leaves_silently = true;
             }
-            RequestKind::LeaveGroup(it) => drop(client.left.insert(it.group_id.to_string())),
+            RequestKind::LeaveGroup(it) => drop(client.left.insert(it.group_id.to_string(), sent)),
             _ => {}
         });
         ObservedRequest {
@@ -164,6 +171,15 @@ impl ConnectionObserver {
             body: Some(body),
             sent,
         }
+    }
+
+    /// The client has closed a connection on which it had fetched.
+    pub fn consumer_closed(&self) {
+        let now = self.recorder.lock().now();
+        self.with_client(|client| {
+            let groups = client.groups.iter().filter(|_| client.leaves_silently);
+            client.left.extend(groups.map(|group| (group.clone(), now)));
+        });
     }
 
     fn note_incident(&self, kind: IncidentKind) {

@@ -40,6 +40,13 @@ impl SharedRecorder {
         })))
     }
 
+    /// A recorder that is full from the start, so that it uses no memory.
+    pub fn off() -> Self {
+        let recorder = Self::new();
+        recorder.lock().bytes = MAX_BYTES;
+        recorder
+    }
+
     pub fn lock(&self) -> MutexGuard<'_, TrafficRecorder> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -74,7 +81,7 @@ impl TrafficRecorder {
     /// Returns the numbers of the client and of its new connection.
     pub fn connect(&mut self, id: &str) -> (usize, u64) {
         self.connections += 1;
-        self.activity.open_connections += 1;
+        self.traffic.open_connections += 1;
         let known = self.client_numbers.get(id).copied();
         let number = known.unwrap_or(self.traffic.clients.len());
         if known.is_none() {
@@ -91,7 +98,7 @@ impl TrafficRecorder {
     }
 
     pub fn disconnect(&mut self) {
-        self.activity.open_connections -= 1;
+        self.traffic.open_connections -= 1;
     }
 
     /// `None` for a client that first connected when the recording was full.

@@ -1,6 +1,6 @@
 //! What the relays have seen of the clients. Times are measured from the start of the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
@@ -16,6 +16,7 @@ pub struct Traffic {
     /// The start of the cluster, in the unit of record timestamps.
     pub started_ms: i64,
     pub now: Duration,
+    pub open_connections: u64,
     /// Events name a client by its index here.
     pub clients: Vec<Client>,
     /// Each attempt to send a batch, in the order of their results.
@@ -37,8 +38,10 @@ pub struct Client {
     pub id: String,
     pub software: Option<String>,
     pub groups: BTreeSet<String>,
-    /// The groups that the client has left and not joined again.
-    pub left: BTreeSet<String>,
+    /// When the client left each group that it has not joined again.
+    pub left: BTreeMap<String, Duration>,
+    /// Static members, Kafka Streams and consumers with assigned partitions send no LeaveGroup.
+    pub leaves_silently: bool,
     pub last_fetch: Option<Duration>,
 }
 
@@ -133,7 +136,6 @@ pub struct Activity {
     pub records: u64,
     /// The partition of the latest of them.
     pub partition: Option<Partition>,
-    pub open_connections: u64,
 }
 
 /// A hash of key and value. A client may change timestamp and headers when it sends a record again.

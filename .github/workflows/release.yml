@@ -1,0 +1,59 @@
+# Builds and tests the wheel and the npm packages. For a tag, attaches them to its GitHub release.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      fail-fast: false
+      matrix:
+        # An old Ubuntu, because the binary needs the glibc that it was built with, or a later one.
+        runner: [ubuntu-22.04, ubuntu-22.04-arm, macos-15-intel, macos-15]
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.12"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - name: Let jemalloc run on kernels with pages of up to 64 KiB
+        if: runner.os == 'Linux' && runner.arch == 'ARM64'
+        run: echo JEMALLOC_SYS_WITH_LG_PAGE=16 >> "$GITHUB_ENV"
+      - name: Build the packages, install them and start a cluster from each
+        run: compat/run packages
+        env:
+          CHRONIK_BIN: unused # skips the debug build
+      - run: mv compat/.installed/packages dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: dist
+          if-no-files-found: error
+
+  attach:
+    if: github.ref_type == 'tag'
+    needs: build
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          path: artifacts
+      # Every platform builds the same small npm package; one copy remains.
+      - run: mkdir dist && find artifacts -type f -exec cp {} dist \;
+      - run: gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes
+      - run: gh release upload "$GITHUB_REF_NAME" dist/* --clobber

@@ -1,0 +1,120 @@
+package dev.chronik;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+import java.util.UUID;
+import java.util.concurrent.TimeUnit;
+
+/** A chronik-dev cluster. It runs until {@link #close}, or the end of this process. */
+public final class Cluster implements AutoCloseable {
+    // Longer than the time that the supervisor gives its nodes to stop.
+    private static final int STOP_SECONDS = 30;
+    private static final ObjectMapper JSON = new ObjectMapper();
+
+    private final String name = "test-" + UUID.randomUUID().toString().substring(24);
+    private final Process supervisor;
+    private final String bootstrapServers;
+
+    private Cluster(String... flags) {
+        supervisor = spawn(List.of("up", "--until-stdin-closes", "--ephemeral", "--client-links"), flags);
+        try {
+            bootstrapServers = data(envelope(supervisor)).path("bootstrap").asText();
+        } catch (RuntimeException error) {
+            close();
+            throw error;
+        }
+    }
+
+    /** Returns a ready cluster. Takes flags of {@code chronik-dev up}, such as "--nodes=5" or "--like=kafka". */
+    public static Cluster start(String... flags) {
+        return new Cluster(flags);
+    }
+
+    /** Addresses, separated by commas. */
+    public String bootstrapServers() {
+        return bootstrapServers;
+    }
+
+    /** Sends SIGKILL to nodes, such as "2" or "leader:orders/0". */
+    public void kill(String selector) {
+        command("kill", selector);
+    }
+
+    /** Removes network faults, resumes paused nodes and starts those that are down. */
+    public void heal() {
+        command("net", "heal");
+        command("resume", "all");
+        command("start", "all");
+    }
+
+    /** Checks the traffic so far, with the flags of {@code chronik-dev verdict}. Returns a failed verdict, too. */
+    public Verdict verdict(String... flags) {
+        JsonNode envelope = run(List.of("verdict"), flags);
+        return new Verdict(envelope.hasNonNull("data") ? envelope.get("data") : data(envelope));
+    }
+
+    /** Runs any command on this cluster and returns the data of its JSON output. */
+    public JsonNode command(String... words) {
+        return data(run(List.of(words)));
+    }
+
+    /** Stops the cluster and removes its data. */
+    @Override
+    public void close() {
+        closeStdin(supervisor);
+        supervisor.onExit().completeOnTimeout(supervisor, STOP_SECONDS, TimeUnit.SECONDS).join();
+        supervisor.destroyForcibly();
+    }
+
+    private JsonNode run(List<String> words, String... flags) {
+        Process process = spawn(words, flags);
+        closeStdin(process);
+        return envelope(process);
+    }
+
+    private Process spawn(List<String> words, String... flags) {
+        String binary = System.getenv().getOrDefault("CHRONIK_BIN", "");
+        var all = new ArrayList<>(List.of(binary.isEmpty() ? "chronik-dev" : binary));
+        all.addAll(words);
+        all.addAll(List.of(flags));
+        all.addAll(List.of("--cluster", name, "--json", "-q"));
+        try {
+            return new ProcessBuilder(all).redirectError(ProcessBuilder.Redirect.INHERIT).start();
+        } catch (IOException error) {
+            throw new ChronikException("SYSTEM", error.getMessage(), List.of("install chronik-dev, or set CHRONIK_BIN"));
+        }
+    }
+
+    private static void closeStdin(Process process) {
+        try {
+            process.getOutputStream().close();
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
+    }
+
+    private static JsonNode envelope(Process process) {
+        try {
+            String line = process.inputReader(StandardCharsets.UTF_8).readLine();
+            return JSON.readValue(Objects.toString(line, ""), JsonNode.class);
+        } catch (IOException error) {
+            throw new ChronikException("SYSTEM", "chronik-dev printed no JSON: " + error.getMessage(), List.of());
+        }
+    }
+
+    private static JsonNode data(JsonNode envelope) {
+        JsonNode error = envelope.path("error");
+        if (error.isObject()) {
+            var hints = new ArrayList<String>();
+            error.path("hints").forEach(hint -> hints.add(hint.asText()));
+            throw new ChronikException(error.path("code").asText(), error.path("message").asText(), hints);
+        }
+        return envelope.path("data");
+    }
+}

@@ -1,0 +1,72 @@
+package dev.chronik;
+
+import static org.junit.jupiter.api.Assertions.*;
+
+import java.util.Map;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringSerializer;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.Nested;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.extension.RegisterExtension;
+
+class ClusterTest {
+    static final String PROPERTY = "spring.kafka.bootstrap-servers";
+
+    @Test
+    @ExtendWith(ChronikExtension.class)
+    void aProducerSurvivesALeaderKill(Cluster cluster) throws Exception {
+        cluster.command("topic", "create", "orders");
+        cluster.command("topic", "create", "invoices");
+        Map<String, Object> config = Map.of("bootstrap.servers", cluster.bootstrapServers());
+        try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
+            producer.send(new ProducerRecord<>("orders", 0, "1", "order")).get();
+            cluster.kill("leader:orders/0");
+            assertEquals("degraded", cluster.command("status").get("state").asText());
+            producer.send(new ProducerRecord<>("orders", 0, "2", "order")).get();
+        }
+        cluster.heal();
+        assertEquals("ready", cluster.command("status").get("state").asText());
+
+        Verdict verdict = cluster.verdict("--strict");
+        assertTrue(verdict.passed(), verdict.text());
+        assertEquals(2, verdict.data().at("/clients/0/acked").asInt());
+        assertFalse(cluster.verdict("--expect", "orders -> invoices", "--settle", "1s").passed());
+    }
+
+    @Test
+    void noTrafficDoesNotPassAndCloseEndsTheCluster() {
+        Cluster cluster = Cluster.start("--nodes=1", "--like=kafka");
+        assertFalse(cluster.verdict().passed());
+        cluster.close();
+        assertThrows(ChronikException.class, cluster::verdict);
+    }
+
+    @AfterAll
+    static void thePropertyIsRestored() {
+        assertNull(System.getProperty(PROPERTY));
+    }
+
+    @Nested
+    class SharedCluster {
+        @RegisterExtension
+        static final ChronikExtension CHRONIK = new ChronikExtension("--nodes=1");
+
+        // Spring loads its context right after JUnit has created the test instance.
+        final String property = System.getProperty(PROPERTY);
+
+        @Test
+        void thePropertyIsSetBeforeSpringReadsIt(Cluster cluster) {
+            assertEquals(cluster.command("status").get("bootstrap").asText(), property);
+        }
+
+        @Test
+        void errorsHaveAMessageAndHints(Cluster cluster) {
+            String message = assertThrows(ChronikException.class, () -> cluster.kill("9")).getMessage();
+            assertTrue(message.contains("node-9") && message.contains("hint: "), message);
+            assertEquals("USAGE", assertThrows(ChronikException.class, () -> Cluster.start("--nodes=0")).code());
+        }
+    }
+}

@@ -1,0 +1,118 @@
+// index.d.ts documents the calls.
+const { spawn } = require("node:child_process");
+const { randomBytes } = require("node:crypto");
+const { once } = require("node:events");
+const { createInterface } = require("node:readline");
+const { text } = require("node:stream/consumers");
+const packagedBinary = require("./binary");
+
+// Longer than the time that the supervisor gives its nodes to stop.
+const STOP_MS = 30_000;
+
+class ChronikError extends Error {
+  name = "ChronikError";
+
+  constructor({ message, code = "SYSTEM", hints = [] }) {
+    super([message, ...hints].join("\nhint: "));
+    this.code = code;
+    this.hints = hints;
+  }
+}
+
+async function start({ nodes = 3, like } = {}) {
+  const name = `test-${randomBytes(6).toString("hex")}`;
+  const words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links", "--nodes", nodes];
+  if (like) words.push("--like", like);
+  const supervisor = await launch(name, words, "pipe");
+  try {
+    const { bootstrap } = data(parse(await firstLine(supervisor.stdout)));
+    // A cluster that is never closed must not keep this process alive.
+    for (const handle of [supervisor, supervisor.stdin, supervisor.stdout]) handle.unref();
+    return new Cluster(name, bootstrap, supervisor);
+  } catch (error) {
+    await stop(supervisor);
+    throw error;
+  }
+}
+
+class Cluster {
+  #supervisor;
+
+  constructor(name, bootstrapServers, supervisor) {
+    this.name = name;
+    this.bootstrapServers = bootstrapServers;
+    this.#supervisor = supervisor;
+  }
+
+  async kill(selector) {
+    await this.command("kill", selector);
+  }
+
+  async heal() {
+    await this.command("net", "heal");
+    await this.command("resume", "all");
+    await this.command("start", "all");
+  }
+
+  async verdict({ expect = [], strict, allowUnacked, settle } = {}) {
+    const words = ["verdict", ...expect.map((rule) => `--expect=${rule}`)];
+    if (strict) words.push("--strict");
+    if (allowUnacked) words.push("--allow", "unacked");
+    if (settle) words.push("--settle", settle);
+    const envelope = await this.#run(words);
+    return envelope.data ?? data(envelope);
+  }
+
+  async command(...words) {
+    return data(await this.#run(words));
+  }
+
+  close() {
+    return stop(this.#supervisor);
+  }
+
+  async #run(words) {
+    const child = await launch(this.name, words, "ignore");
+    return parse(await text(child.stdout));
+  }
+}
+
+async function launch(cluster, words, stdin) {
+  const binary = process.env.CHRONIK_BIN || packagedBinary || "chronik-dev";
+  const all = [...words.map(String), "--cluster", cluster, "--json", "-q"];
+  const child = spawn(binary, all, { stdio: [stdin, "pipe", "inherit"] });
+  await once(child, "spawn").catch((error) => {
+    const hints = ["install chronik-dev, or set CHRONIK_BIN"];
+    throw new ChronikError({ message: `cannot run ${binary}: ${error.code}`, hints });
+  });
+  return child;
+}
+
+async function stop(supervisor) {
+  if (supervisor.exitCode !== null || supervisor.signalCode !== null) return;
+  const timer = setTimeout(() => supervisor.kill("SIGKILL"), STOP_MS);
+  supervisor.ref();
+  supervisor.stdin.destroy();
+  await once(supervisor, "exit");
+  clearTimeout(timer);
+}
+
+async function firstLine(input) {
+  for await (const line of createInterface({ input })) return line;
+  return "";
+}
+
+function parse(output) {
+  try {
+    return JSON.parse(output);
+  } catch {
+    throw new ChronikError({ message: `chronik-dev printed no JSON: "${output}"` });
+  }
+}
+
+function data(envelope) {
+  if (envelope.error) throw new ChronikError(envelope.error);
+  return envelope.data;
+}
+
+module.exports = { start, ChronikError };

@@ -1,0 +1,48 @@
+const assert = require("node:assert/strict");
+const { execFileSync } = require("node:child_process");
+const { existsSync } = require("node:fs");
+const { test } = require("node:test");
+const { Kafka, logLevel } = require("kafkajs");
+const { start } = require(".");
+
+test("a producer survives a leader kill", async (t) => {
+  const cluster = await start();
+  const producer = new Kafka({ brokers: cluster.bootstrapServers.split(","), logLevel: logLevel.NOTHING }).producer();
+  t.after(() => producer.disconnect().finally(() => cluster.close()));
+  const produce = (key) => producer.send({ topic: "orders", messages: [{ key, value: "order", partition: 0 }] });
+  await cluster.command("topic", "create", "orders");
+  await cluster.command("topic", "create", "invoices");
+  await producer.connect();
+  await produce("1");
+  await cluster.kill("leader:orders/0");
+  assert.equal((await cluster.command("status")).state, "degraded");
+  await produce("2");
+  await cluster.heal();
+  assert.equal((await cluster.command("status")).state, "ready");
+
+  const { verdict, text, clients } = await cluster.verdict();
+  assert.equal(verdict, "pass", text);
+  assert.equal(clients.find((client) => client.client_id === "kafkajs").acked, 2);
+  assert.equal((await cluster.verdict({ strict: true })).verdict, "fail", "idempotence is off");
+  const options = { expect: ["orders -> invoices"], allowUnacked: true, settle: "1s" };
+  assert.equal((await cluster.verdict(options)).verdict, "fail");
+});
+
+test("no traffic does not pass, and close removes the cluster", async () => {
+  const cluster = await start({ nodes: 1, like: "kafka" });
+  assert.equal((await cluster.verdict()).verdict, "unknown");
+  const { directory } = await cluster.command("status");
+  await cluster.close();
+  assert.ok(!existsSync(directory));
+});
+
+test("errors have a message and hints", async (t) => {
+  const cluster = await start();
+  t.after(() => cluster.close());
+  await assert.rejects(cluster.kill("9"), { code: "USAGE", message: /node-9.*\nhint: / });
+  await assert.rejects(start({ nodes: 0 }), /--nodes/);
+});
+
+test("an open cluster does not keep the process alive", () => {
+  execFileSync(process.execPath, ["-e", "require('./index').start()"], { cwd: __dirname, timeout: 30_000 });
+});

@@ -1,0 +1,119 @@
+"""Starts a chronik-dev cluster for a test, injects faults, and gets the verdict about its clients."""
+
+import json
+import os
+import subprocess
+import uuid
+from importlib import metadata
+
+__all__ = ["ChronikError", "Cluster", "start"]
+
+# Longer than the time that the supervisor gives its nodes to stop.
+_STOP_SECONDS = 30
+
+
+class ChronikError(Exception):
+    """A failed command. `code` is an error code of the command line, such as "NO_TOPIC"."""
+
+    def __init__(self, message, code="SYSTEM", hints=()):
+        super().__init__("\nhint: ".join([message, *hints]))
+        self.code = code
+        self.hints = list(hints)
+
+
+def start(nodes=3, like=None):
+    """Returns a ready cluster. With like="kafka", failovers take as long as in Apache Kafka."""
+    name = f"test-{uuid.uuid4().hex[:12]}"
+    words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links", "--nodes", nodes]
+    supervisor = _spawn(name, words + (["--like", like] if like else []))
+    # A forked child would keep the pipe open, and with it the cluster.
+    os.register_at_fork(after_in_child=supervisor.stdin.close)
+    try:
+        return Cluster(name, _data(_parse(supervisor.stdout.readline()))["bootstrap"], supervisor)
+    except BaseException:
+        _stop(supervisor)
+        raise
+
+
+class Cluster:
+    """Runs until `close`, the end of its `with` block, or the end of this process."""
+
+    def __init__(self, name, bootstrap_servers, supervisor):
+        self.name = name
+        self.bootstrap_servers = bootstrap_servers
+        self._supervisor = supervisor
+
+    def kill(self, selector):
+        """Sends SIGKILL to nodes, such as "2" or "leader:orders/0"."""
+        self.command("kill", selector)
+
+    def heal(self):
+        """Removes network faults, resumes paused nodes and starts those that are down."""
+        self.command("net", "heal")
+        self.command("resume", "all")
+        self.command("start", "all")
+
+    def verdict(self, *expect, strict=False, allow_unacked=False, settle=None):
+        """Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too."""
+        words = [f"--expect={rule}" for rule in expect]
+        words += ["--strict"] if strict else []
+        words += ["--allow", "unacked"] if allow_unacked else []
+        words += ["--settle", settle] if settle else []
+        envelope = self._run(["verdict", *words])
+        return envelope["data"] or _data(envelope)
+
+    def command(self, *words):
+        """Runs any command on this cluster and returns the `data` of its JSON output."""
+        return _data(self._run(words))
+
+    def close(self):
+        """Stops the cluster and removes its data."""
+        _stop(self._supervisor)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+    def _run(self, words):
+        return _parse(_spawn(self.name, words).communicate()[0])
+
+
+def _packaged_binary():
+    try:
+        files = metadata.files("chronik-dev") or []
+    except metadata.PackageNotFoundError:
+        return None
+    return next((file.locate() for file in files if file.name == "chronik-dev" and file.locate().exists()), None)
+
+
+def _spawn(cluster, words):
+    binary = os.environ.get("CHRONIK_BIN") or _packaged_binary() or "chronik-dev"
+    words = [binary, *map(str, words), "--cluster", cluster, "--json", "-q"]
+    try:
+        return subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    except OSError as error:
+        raise ChronikError(f"cannot run {binary}: {error}", hints=["install chronik-dev, or set CHRONIK_BIN"]) from None
+
+
+def _stop(supervisor):
+    with supervisor:
+        supervisor.stdin.close()
+        try:
+            supervisor.wait(_STOP_SECONDS)
+        except subprocess.TimeoutExpired:
+            supervisor.kill()
+
+
+def _parse(output):
+    try:
+        return json.loads(output)
+    except ValueError:
+        raise ChronikError(f"chronik-dev printed no JSON: {output!r}") from None
+
+
+def _data(envelope):
+    if error := envelope["error"]:
+        raise ChronikError(error["message"], error["code"], error["hints"])
+    return envelope["data"]

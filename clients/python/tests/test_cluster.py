@@ -1,0 +1,85 @@
+import multiprocessing
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+
+from chronik_dev import ChronikError, start
+
+
+def produce(producer, keys):
+    for key in keys:
+        producer.produce("orders", key=str(key), value="order", partition=0)
+    assert producer.flush(30) == 0
+
+
+def runs(pid):
+    state = subprocess.run(["ps", "-o", "stat=", "-p", pid], capture_output=True, text=True).stdout.strip()
+    return state and not state.startswith("Z")
+
+
+def test_a_producer_survives_a_leader_kill(chronik):
+    chronik.command("topic", "create", "orders")
+    chronik.command("topic", "create", "invoices")
+    producer = Producer({"bootstrap.servers": chronik.bootstrap_servers, "enable.idempotence": True})
+    produce(producer, range(10))
+    chronik.kill("leader:orders/0")
+    assert chronik.command("status")["state"] == "degraded"
+    produce(producer, range(10, 20))
+    chronik.heal()
+    assert chronik.command("status")["state"] == "ready"
+
+    verdict = chronik.verdict(strict=True)
+    assert verdict["verdict"] == "pass", verdict["text"]
+    assert sum(client["acked"] for client in verdict["clients"]) == 20
+    assert chronik.verdict("orders -> invoices", allow_unacked=True, settle="1s")["verdict"] == "fail"
+
+
+@pytest.mark.chronik(nodes=1, like="kafka")
+def test_no_traffic_does_not_pass(chronik):
+    assert "," not in chronik.bootstrap_servers
+    assert chronik.verdict()["verdict"] == "unknown"
+
+
+def test_errors_have_a_message_and_hints(chronik, monkeypatch):
+    with pytest.raises(ChronikError, match="node-9.*\nhint: "):
+        chronik.kill("9")
+    with pytest.raises(ChronikError, match="--nodes"):
+        start(nodes=0)
+    monkeypatch.setenv("CHRONIK_BIN", "no-such-program")
+    with pytest.raises(ChronikError, match="set CHRONIK_BIN"):
+        start()
+
+
+def test_close_removes_the_cluster_while_a_forked_child_runs(chronik):
+    directory = Path(chronik.command("status")["directory"])
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[60], daemon=True)
+    child.start()
+    chronik.close()
+    child.kill()
+    assert not directory.exists()
+
+
+def test_the_cluster_ends_when_the_test_process_is_killed():
+    program = """
+import chronik_dev
+cluster = chronik_dev.start()
+status = cluster.command("status")
+print(status["directory"])
+print(status["supervisor_pid"], *[node["pid"] for node in status["nodes"]], flush=True)
+input()
+"""
+    with subprocess.Popen(
+        [sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as test:
+        directory, pids = Path(test.stdout.readline().strip()), test.stdout.readline().split()
+        assert len(pids) == 4 and all(map(runs, pids))
+        test.kill()
+    deadline = time.monotonic() + 15
+    while running := list(filter(runs, pids)):
+        assert time.monotonic() < deadline, f"still running: {running}"
+        time.sleep(0.05)
+    assert not directory.exists()

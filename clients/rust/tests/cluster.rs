@@ -1,0 +1,48 @@
+use std::path::Path;
+
+use chronik_test::{Cluster, Error, Options};
+
+#[test]
+fn a_producer_survives_a_leader_kill() -> Result<(), Error> {
+    let cluster = Cluster::start(Options::default())?;
+    cluster.command(&["topic", "create", "orders"])?;
+    cluster.command(&["produce", "orders", "--count", "10"])?;
+    cluster.kill("leader:orders/0")?;
+    assert_eq!(cluster.command(&["status"])?["state"], "degraded");
+    cluster.command(&["produce", "orders", "--count", "10", "--acks", "1"])?;
+    cluster.heal()?;
+    assert_eq!(cluster.command(&["status"])?["state"], "ready");
+
+    let verdict = cluster.verdict(&[])?;
+    assert!(verdict.passed(), "{verdict}");
+    let strict = cluster.verdict(&["--strict"])?;
+    assert_eq!(strict.data["verdict"], "fail", "acks=1 is a warning");
+    Ok(())
+}
+
+#[test]
+fn no_traffic_does_not_pass_and_close_removes_the_cluster() -> Result<(), Error> {
+    let cluster = Cluster::start(Options {
+        nodes: 1,
+        like: Some("kafka"),
+    })?;
+    assert!(!cluster.verdict(&[])?.passed());
+    let status = cluster.command(&["status"])?;
+    assert_eq!(status["bootstrap"], cluster.bootstrap_servers());
+    cluster.close();
+    assert!(!Path::new(status["directory"].as_str().unwrap()).exists());
+    Ok(())
+}
+
+#[test]
+fn errors_have_a_message_and_hints() -> Result<(), Error> {
+    let cluster = Cluster::start(Options::default())?;
+    let text = cluster.kill("9").unwrap_err().to_string();
+    assert!(text.contains("node-9") && text.contains("hint: "), "{text}");
+    let options = Options {
+        nodes: 0,
+        like: None,
+    };
+    assert_eq!(Cluster::start(options).unwrap_err().code, "USAGE");
+    Ok(())
+}

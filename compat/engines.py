@@ -63,9 +63,18 @@ def commands(binary):
             time.sleep(0.01)
 
 
+def compare(binary):
+    words = [binary, "compare", "leader-failover", "--engine", "chronik", *engine(NEW), "--json"]
+    envelope = json.loads(subprocess.run(words, capture_output=True, timeout=900).stdout)
+    assert envelope["status"] == "ok", envelope["error"]
+    own, kafka = envelope["data"]["engines"]
+    assert None not in [*own.values(), *kafka.values()], envelope
+
+
 def cases(binary):
     for name in SCENARIOS:
         yield f"{NEW} {name}", partial(scenario, binary, NEW, name)
     yield f"{NEW} acks=1", partial(scenario, binary, NEW, "network-partition", "--acks", "1", expected="expected-loss")
     yield f"{NEW} commands", partial(commands, binary)
+    yield f"{NEW} compare", partial(compare, binary)
     yield f"{OLD} network-partition", partial(scenario, binary, OLD, "network-partition")

@@ -38,6 +38,8 @@ pub struct Target {
     pub disk: PathBuf,
     /// Whether the target is a chronik-dev cluster without search.
     pub searchless: bool,
+    /// False with `--bootstrap`, too.
+    pub is_own_engine: bool,
     /// `None` with `--bootstrap`.
     cluster: Option<Cluster>,
 }
@@ -55,6 +57,7 @@ impl TargetArgs {
             })?,
             disk: environment::temp_dir(),
             searchless: false,
+            is_own_engine: false,
             cluster: None,
         })
     }
@@ -72,6 +75,7 @@ impl Target {
                 .filter(|data| data.is_dir())
                 .unwrap_or_else(environment::temp_dir),
             searchless: spec.ports.0.iter().all(|ports| ports.search.is_none()),
+            is_own_engine: spec.engine.is_own(),
             cluster: Some(cluster),
         })
     }

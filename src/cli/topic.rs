@@ -152,6 +152,9 @@ async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
     let doing = format!("create topic {:?}", args.name);
     let id = admin.create_topic(topic).await;
     let id = id.map_err(|error| target.refused(&doing, &error))?;
+    if !target.is_own_engine {
+        bootstrap::wait_for_topic(&target.brokers, &args.name).await;
+    }
     printer.say(format!("created topic {}", args.name));
     let id = id.map(|id| id.to_string());
     let outcome = Outcome::new(json!({ "name": args.name, "id": id }));

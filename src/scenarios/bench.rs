@@ -114,6 +114,7 @@ impl Bench {
         let sync_times = measure_disk(plan.disk.clone()).await;
         let topic = format!("chronik-bench-{:08x}", rand::rng().next_u32());
         create(&plan, &topic).await?;
+        bootstrap::wait_for_topic(&plan.bootstrap, &topic).await;
         let mut settings = ProducerSettings::new(plan.bootstrap.clone(), topic.clone());
         settings.acks = plan.acks;
         settings.batching = plan.batching;

@@ -9,6 +9,8 @@ use crate::supervisor::traffic::{Client, Traffic};
 
 /// A finding lists this many examples.
 pub const EXAMPLES: usize = 3;
+/// Faults that begin within this time come from one command, such as `kill majority`.
+const AT_ONCE: Duration = Duration::from_millis(1);
 /// What a verdict cannot contain.
 pub const NOT_VISIBLE: [&str; 5] = [
     "records that expired in a client's buffer before they were sent; only --expect finds those",
@@ -206,7 +208,15 @@ impl ClientSummary {
             let cluster = fault
                 .election
                 .map(|it| format!(" (the cluster needed {})", moment(it)));
-            let (seconds, name, cluster) = (ms / 1e3, &fault.name, cluster.unwrap_or_default());
+            let together = traffic
+                .faults
+                .iter()
+                .filter(|it| it.began.abs_diff(fault.began) < AT_ONCE);
+            let name = together
+                .map(|it| it.name.as_str())
+                .collect::<Vec<_>>()
+                .join(" and ");
+            let (seconds, cluster) = (ms / 1e3, cluster.unwrap_or_default());
             facts.push((
                 "outage",
                 format!("{seconds:.2} s without an acknowledgement after {name}{cluster}"),

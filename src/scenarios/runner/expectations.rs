@@ -11,7 +11,9 @@ use tokio::task::JoinSet;
 
 use super::scenario_run::ScenarioRun;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Event, Expectation, ExpectationResult, Micros, millis};
+use crate::scenarios::history::{
+    Event, Expectation, ExpectationResult, Micros, ProduceAttempt, millis,
+};
 use crate::scenarios::machine;
 use crate::scenarios::metrics::largest_gap;
 
@@ -68,7 +70,14 @@ impl ScenarioRun {
         let acked: Option<String> = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
             let late = |at: Micros| at.since(since) > IN_FLIGHT;
-            let ack = attempts.find(|attempt| attempt.acked().is_some() && late(attempt.sent));
+            // Apache Kafka acks an idempotent retry of a batch that it had committed before.
+            let is_old = |retry: &ProduceAttempt| {
+                let mut all = history.attempts.iter();
+                !self.plan.engine.is_own()
+                    && retry.identity.is_some()
+                    && all.any(|it| it.values == retry.values && !late(it.sent))
+            };
+            let ack = attempts.find(|it| it.acked().is_some() && late(it.sent) && !is_old(it));
             ack.map(|ack| format!("{} acked a record sent at {}", ack.broker, ack.sent))
         });
         self.expect(what, acked.map_or(Ok(()), Err));

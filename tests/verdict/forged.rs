@@ -109,6 +109,25 @@ fn no_ack_arrives_for_eight_seconds_when_the_node_returns() {
 }
 
 #[test]
+fn a_consumer_or_a_group_starts_behind_the_first_records() {
+    for is_group in [false, true] {
+        fails("leader-failover", Invariant::Progress, |history| {
+            let fault = fault(history);
+            history
+                .reads
+                .retain(|read| read.sent > fault || read.is_by_group() != is_group);
+        });
+    }
+}
+
+#[test]
+fn a_record_is_acked_while_the_majority_is_down() {
+    fails("leader-failover", Invariant::AckedIsDurable, |history| {
+        history.faults[0].began.nodes = vec![NodeId(1), NodeId(2)];
+    });
+}
+
+#[test]
 fn two_members_own_a_partition() {
     fails(
         "leader-failover",

@@ -20,7 +20,7 @@ const SIZE: usize = 2048;
 
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(SIZE);
-    load_orders(run, LoadProfile::ReducedLoad).await?;
+    let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
     run.phase(Phase::During, true);
 
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
@@ -30,6 +30,8 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     for (class, node) in FileClass::ALL.into_iter().zip(nodes) {
         run.has_all_files(node).await?;
         damage(run, (node, class), rng.random()).await?;
+        // A later repair of the same node could hide damage that it has not noticed.
+        run.returns_intact_records(node, &orders).await?;
     }
     run.acks("load after the last repair").await?;
 

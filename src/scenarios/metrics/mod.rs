@@ -23,8 +23,9 @@ use leadership::{Acks, LeaderLoss, leader_losses};
 
 pub use gaps::{
     ClientProgress, ExceptedTime, Gap, OffsetAtTime, available, exceptions, is_down, progress,
-    reached,
+    reached, received,
 };
+pub use leadership::stops;
 
 /// The milestone at which the supervisor reports the cluster as ready, as it does to `up`.
 pub const FORMED: &str = "formed";

@@ -63,6 +63,37 @@ impl ScenarioRun {
         .await
     }
 
+    /// Waits until a node returns an intact record for each offset that is acked in a topic.
+    pub async fn returns_intact_records(
+        &self,
+        node: NodeId,
+        topic: &LoadTopic,
+    ) -> Result<(), ScenarioError> {
+        self.step("reading the repaired replicas");
+        for partition in topic.all() {
+            let goal = self.acked_end(partition);
+            let replica = Replica {
+                context: &self.context,
+                node,
+                topic: &topic.name,
+                partition,
+            };
+            until("a repaired replica is intact", self.limit(), async || {
+                let read = replica.read(0..goal, ANSWER_WITHIN).await;
+                let intact: i64 = read.records.values.iter().map(|run| i64::from(run.2)).sum();
+                let why = read
+                    .unread
+                    .as_deref()
+                    .unwrap_or("the others are damaged or missing");
+                let name = format!("{}-{}", topic.name, partition.1);
+                let last = || format!("{node} returns {intact} of {goal} records of {name}: {why}");
+                (intact >= goal).then_some(()).ok_or_else(last)
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
     /// Keeps a transaction open that has written to partition 0, until [`Self::end_transactions`].
     /// Waits until the partition has sealed a small segment since.
     pub async fn keep_transaction_open(

@@ -200,8 +200,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Records every node's metadata, once all nodes agree on leaders or the deadline has passed. The checker
-    /// compares the last response of each node, so the observers must not record any later ones.
+    /// Records every node's metadata, once all nodes agree on leaders and full ISRs or the deadline has
+    /// passed. The checker compares the last response of each node, so the observers must not record
+    /// any later ones.
     pub async fn read_metadata(&mut self) -> Result<(), ScenarioError> {
         abort(&mut self.observers).await;
         let alike = until(
@@ -210,9 +211,9 @@ impl ScenarioRun {
             async || {
                 let views = self.views().await?;
                 match differing(&views) {
-                    None if lacks_a_leader(&views) => {
-                        Err(String::from("a partition has no leader"))
-                    }
+                    None if is_degraded(&views, &self.topics) => Err(String::from(
+                        "a partition lacks a leader or a replica in sync",
+                    )),
                     None => Ok(views),
                     Some(node) => Err(format!("{node} reports different metadata")),
                 }
@@ -234,10 +235,12 @@ impl ScenarioRun {
     }
 }
 
-fn lacks_a_leader(views: &[(NodeId, ClusterView)]) -> bool {
+/// Whether a partition of one of the scenario's topics has no leader, or a replica outside its ISR.
+fn is_degraded(views: &[(NodeId, ClusterView)], own: &[LoadTopic]) -> bool {
     let topics = views.iter().flat_map(|(_, view)| &view.topics);
+    let topics = topics.filter(|topic| own.iter().any(|own| *own.name == *topic.name));
     let mut partitions = topics.flat_map(|topic| &topic.partitions);
-    partitions.any(|partition| partition.leader.is_none())
+    partitions.any(|one| one.leader.is_none() || one.isr.len() < one.replicas.len())
 }
 
 /// Returns a node whose brokers or topics differ from those of the first node, if there is one.

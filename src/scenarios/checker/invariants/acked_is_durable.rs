@@ -6,9 +6,11 @@
 use std::collections::BTreeSet;
 
 use super::{offsets, ranges};
+use crate::model::NodeId;
 use crate::scenarios::checker::facts::{AckedValue, ContentKind, HistoryIndex, PresenceOnReplicas};
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{History, Micros, ReadAnswer, ReplicaRead, TopicPartition};
+use crate::scenarios::history::{Fault, History, Micros, ReadAnswer, ReplicaRead, TopicPartition};
+use crate::scenarios::metrics::stops;
 
 /// Reports each acked value that a replica lacks, and each replica that could not be read
 /// completely.
@@ -33,6 +35,36 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         read_and_lost(facts, copy, findings);
     }
     log_starts(facts.history, findings);
+    // Another engine may be set up to ack with fewer replicas.
+    if facts.history.header.engine.is_none() {
+        acks_without_majority(facts, findings);
+    }
+}
+
+/// Reports each batch that was sent and acked while no majority of its replicas ran. It was not
+/// durable when it was acked, even if it is on every replica at the end.
+fn acks_without_majority(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+    let history = facts.history;
+    for ack in history.attempts.iter().filter(|attempt| attempt.is_acked()) {
+        let sent = facts.first_of(ack).sent;
+        let lasts = |fault: &&Fault| {
+            fault.proven.as_ref().is_some_and(|proven| proven.at < sent)
+                && fault.ended.is_some_and(|ended| ack.answered < ended)
+        };
+        let is_down = |node: &&NodeId| {
+            let mut faults = history.faults.iter().filter(lasts);
+            faults.any(|fault| stops(fault, **node))
+        };
+        let replicas = history.replicas_of(ack.partition);
+        let (all, down) = (replicas.len(), replicas.iter().filter(is_down).count());
+        if down > 0 && down * 2 >= all {
+            let (node, value, at) = (ack.broker, ack.values.0, ack.answered);
+            let place = ViolationLocation::partition(ack.partition).with_value(value);
+            findings.broken(place, |name| {
+                format!("{node} acked {value} at {at}, while {down} of {all} replicas of {name} were down")
+            });
+        }
+    }
 }
 
 fn unread(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {

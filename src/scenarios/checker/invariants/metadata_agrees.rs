@@ -112,8 +112,8 @@ fn complete(facts: &HistoryIndex<'_>, seen: &MetadataSeen, findings: &mut Violat
     }
 }
 
-/// Checks that a final response names a leader of each partition, which is in sync, and whose epoch is
-/// not below that of a record.
+/// Checks that a final response names a leader of each partition, whose epoch is not below that of a
+/// record, and that all replicas are in sync.
 fn usable(history: &History, response: &MetadataSeen, findings: &mut ViolationLog<'_>) {
     for partition in history
         .partitions()
@@ -131,13 +131,13 @@ fn usable(history: &History, response: &MetadataSeen, findings: &mut ViolationLo
             .flat_map(|log| &log.records.epochs)
             .map(|epoch| epoch.1)
             .max();
-        let has_leader =
-            seen.error == 0 && seen.leader.is_some_and(|leader| seen.isr.contains(&leader));
+        let is_healthy =
+            seen.error == 0 && seen.leader.is_some() && sorted(&seen.isr) == sorted(&seen.replicas);
         // The epoch is -1 if the broker does not report it.
         let but = match newest.filter(|newest| (0..*newest).contains(&seen.epoch)) {
             Some(newest) => format!("a record has epoch {newest}"),
-            None if has_leader => continue,
-            None => String::from("it needs a leader that is in sync"),
+            None if is_healthy => continue,
+            None => String::from("it needs a leader, and all replicas in sync"),
         };
         findings.broken(ViolationLocation::partition(partition), |name| {
             let (node, state) = (response.node, of_partition(seen));
@@ -309,11 +309,12 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_without_a_leader_in_sync_breaks_it_even_if_all_agree() {
-        let changes: [fn(&mut PartitionSeen); 3] = [
+    fn a_partition_without_a_leader_or_a_full_isr_breaks_it_even_if_all_agree() {
+        let changes: [fn(&mut PartitionSeen); 4] = [
             |partition| partition.leader = None,
             |partition| partition.error = 56,
             |partition| partition.isr = vec![NodeId(1)],
+            |partition| partition.isr = vec![NodeId(1), NodeId(2)],
         ];
         for change in changes {
             let mut responses = nodes();

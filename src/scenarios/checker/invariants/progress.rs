@@ -1,13 +1,14 @@
 //! Checks that the cluster served its clients: no gap is longer than its limit, and each consumer
-//! and group got to the last acked record.
+//! and group got every acked record.
 //!
 //! `metrics` measures the gaps. Delays of the machine extend a limit. If they extend it very far, a gap
 //! that is longer than the plain limit gives the result "unknown".
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use super::ranges;
 use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
 use crate::scenarios::checker::facts::HistoryIndex;
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
@@ -15,7 +16,9 @@ use crate::scenarios::history::{
     ClientKind, ClientSpan, EndReason, GapLimits, History, LoadClient, Micros, TopicPartition,
     extension, millis,
 };
-use crate::scenarios::metrics::{ClientProgress, Gap, Interval, exceptions, progress, reached};
+use crate::scenarios::metrics::{
+    ClientProgress, Gap, Interval, exceptions, progress, reached, received,
+};
 
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
@@ -36,6 +39,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for client in &clients {
         findings.examined += 1;
         check_client(history, limits, client, findings);
+        unseen(history, client.span, findings);
     }
     for exception in exceptions(history) {
         findings.remark(exception.to_string());
@@ -119,6 +123,35 @@ fn check_client(
             format!(
                 "{}: the client was still waiting when it was stopped",
                 name()
+            )
+        });
+    }
+}
+
+/// Reports the first acked offset that a consumer or a group is past, but never received. Each
+/// starts at offset 0, and a group continues across its generations.
+fn unseen(history: &History, span: &ClientSpan, findings: &mut ViolationLog<'_>) {
+    if !matches!(
+        span.client.kind(),
+        ClientKind::Consumer | ClientKind::GroupReads
+    ) {
+        return;
+    }
+    let responses = received(history, span.client, span.partition);
+    let seen: BTreeSet<i64> = responses
+        .flat_map(|(_, records)| ranges(records))
+        .flatten()
+        .collect();
+    let attempts = history.attempts.iter();
+    let acked = attempts
+        .filter(|attempt| attempt.partition == span.partition)
+        .filter_map(|ack| Some(ack.acked()?..=ack.last_offset()?));
+    let is_skipped = |offset: &i64| Some(offset) < seen.last() && !seen.contains(offset);
+    if let Some(offset) = acked.flatten().filter(is_skipped).min() {
+        findings.broken(ViolationLocation::offset(span.partition, offset), |name| {
+            format!(
+                "{}, {name}: offset {offset} was acked, but only later ones were received",
+                span.client
             )
         });
     }

@@ -291,3 +291,16 @@ fn what_makes_no_sense_is_refused() {
     let listed = user.data(&["scenario", "--list"]);
     assert_eq!(listed.as_array().unwrap().len(), 18);
 }
+
+#[test]
+fn a_cluster_of_one_node_has_no_replicas_to_compare() {
+    let words = [
+        "scenario",
+        "clean-startup",
+        "topic-replication",
+        "--nodes",
+        "1",
+    ];
+    let (code, envelope) = User::new().json(&words);
+    assert_eq!(code, 0, "{envelope:#}");
+}

@@ -210,7 +210,10 @@ impl ScenarioRun {
         let since = self.now();
         let partitions: Vec<_> = self.loaded.iter().flat_map(LoadTopic::all).collect();
         let each = wanted / (2 * partitions.len().max(1) as u64);
-        until_now("records are acked", self.limit(), || {
+        let within = self
+            .limit()
+            .max(3 * self.time_to_send(wanted, partitions.len()));
+        until_now("records are acked", within, || {
             let acked = partitions
                 .iter()
                 .map(|partition| self.acked(*partition, since));
@@ -225,6 +228,13 @@ impl ScenarioRun {
         })
         .await?;
         self.consumers_follow(since).await
+    }
+
+    /// The time in which this many records become due. It is long for many or large records.
+    fn time_to_send(&self, records: u64, partitions: usize) -> Duration {
+        let rates = self.workloads.iter().map(|load| load.per_second);
+        let per_second = rates.fold(1.0, f64::max) * partitions.max(1) as f64;
+        Duration::from_secs((records as f64 / per_second) as u64)
     }
 
     fn acked(&self, partition: TopicPartition, since: Micros) -> u64 {

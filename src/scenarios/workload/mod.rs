@@ -135,6 +135,8 @@ pub enum LoadProfile {
 #[derive(Debug)]
 pub struct Workload {
     pub topic: u32,
+    /// The records that are due for each partition in a second; 0 for transactions, which have no schedule.
+    pub per_second: f64,
     load: watch::Sender<LoadState>,
     producers: JoinSet<()>,
     consumers: JoinSet<()>,
@@ -149,6 +151,7 @@ impl Workload {
     fn new(context: &RunContext, topic: &LoadTopic) -> Self {
         Self {
             topic: topic.number,
+            per_second: 0.0,
             load: watch::Sender::new(LoadState::Off),
             producers: JoinSet::new(),
             consumers: JoinSet::new(),
@@ -227,10 +230,11 @@ impl Workload {
         let most = match clients {
             LoadProfile::ReducedLoad => 250.0,
             // Each of these records is written once more, and larger, by a transaction.
-            LoadProfile::ReducedIdempotent => 125.0,
+            LoadProfile::ReducedIdempotent => (pace::per_second(size) / 2.0).min(125.0),
             _ => f64::MAX,
         };
         let rate = pace::per_second(size).min(most);
+        workload.per_second = rate;
         let endless = |share| move |_partition| pace(rate * share, u64::MAX);
         match clients {
             LoadProfile::FullLoad | LoadProfile::ReducedLoad => {

@@ -17,6 +17,7 @@ use futures::stream::FuturesUnordered;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use tokio::sync::watch;
 
+use super::outcome::AttemptDecision;
 use super::pace::{LoadRate, LoadState};
 use super::recorder::Recorder;
 use super::route::{ATTEMPT_TIMEOUT, BrokerRotation, RETRY_PAUSE};
@@ -39,6 +40,8 @@ const PLAIN_IN_FLIGHT: usize = 1;
 const STAYING_PAUSE: Duration = Duration::from_millis(25);
 /// Interval of the check for due records.
 const TICK: Duration = Duration::from_millis(1);
+/// The timeout of an attempt grows to at most four times its length.
+const MAX_DOUBLINGS: u32 = 2;
 /// Maximum size of a batch, well below Kafka's default `message.max.bytes` of 1 MiB.
 const MAX_BATCH_BYTES: usize = 256 << 10;
 
@@ -107,6 +110,8 @@ pub struct PartitionProducer {
     sealed: u64,
     sequence: i32,
     again_at: Option<Instant>,
+    /// How often in a row the oldest pending batch has timed out.
+    timeouts: u32,
 }
 
 impl PartitionProducer {
@@ -123,6 +128,7 @@ impl PartitionProducer {
             sealed: 0,
             sequence: 0,
             again_at: None,
+            timeouts: 0,
         }
     }
 
@@ -213,7 +219,7 @@ impl PartitionProducer {
         let attempt = self.attempt(&batch, (number, connection), (sent, broker));
         self.pending.insert(number, attempt);
         let recorder = self.config.recorder.clone();
-        let after = recorder.timeout(self.config.options.timeout);
+        let after = self.timeout();
         self.landings.push(Box::pin(async move {
             let answer = response.within(after).await;
             AttemptResult {
@@ -223,6 +229,16 @@ impl PartitionProducer {
                 answer,
             }
         }));
+    }
+
+    /// The timeout of the next attempt. After two timeouts it doubles with each one, so that a broker
+    /// that is slow, but not paused, gets the time to answer.
+    fn timeout(&self) -> Duration {
+        let plain = self.config.recorder.timeout(self.config.options.timeout);
+        match self.config.options.broker_choice {
+            BrokerChoice::Next => plain * (1 << self.timeouts.saturating_sub(1).min(MAX_DOUBLINGS)),
+            BrokerChoice::Fixed(_) => plain,
+        }
     }
 
     /// The history's entry for an attempt that was just sent.
@@ -260,8 +276,7 @@ impl PartitionProducer {
         batch: &Batch,
     ) -> Option<(PendingResponse<ProduceRequest>, u32, Micros)> {
         let batches = [(self.config.partition.1, batch.bytes.clone())];
-        let ProducerOptions { acks, timeout, .. } = self.config.options;
-        let timeout = self.config.recorder.timeout(timeout);
+        let (acks, timeout) = (self.config.options.acks, self.timeout());
         let request = produce_request(&self.config.topic, batches, acks, timeout);
         let line = self.route.line().await.ok()?;
         let sent = self.config.recorder.now();
@@ -283,6 +298,11 @@ impl PartitionProducer {
     async fn land(&mut self, landing: AttemptResult) {
         let (outcome, next) =
             outcome::classify(&landing.answer, &self.config.topic, self.config.partition.1);
+        if next == AttemptDecision::Appended {
+            self.timeouts = 0;
+        } else if self.window.is_oldest(landing.first) && has_timed_out(&landing.answer, &outcome) {
+            self.timeouts += 1;
+        }
         if let Some(attempt) = self.pending.remove(&landing.number) {
             if let Err(error) = &landing.answer
                 && attempt.broker == self.route.broker()
@@ -346,4 +366,10 @@ impl Drop for PartitionProducer {
             self.config.recorder.record(Event::Produce(attempt));
         }
     }
+}
+
+/// Whether the client's timeout has passed, or the broker's (REQUEST_TIMED_OUT).
+fn has_timed_out(answer: &Result<ProduceResponse, ClientError>, outcome: &ProduceOutcome) -> bool {
+    matches!(answer, Err(ClientError::Timeout { .. }))
+        || matches!(outcome, ProduceOutcome::Unknown { code: Some(7), .. })
 }

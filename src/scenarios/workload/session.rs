@@ -32,13 +32,6 @@ use crate::scenarios::history::{
 /// The coordinator aborts a transaction that takes longer. This is longer than all waits of a
 /// scenario while it keeps one open.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(5);
-/// Limits the records of a transaction. A processor that catches up must still commit often, or its
-/// group would count as not served.
-const FETCH: FetchOptions = FetchOptions {
-    bytes: 1,
-    wait: Duration::from_millis(25),
-    most: 256 << 10,
-};
 
 /// What all sessions of a processor have in common.
 #[derive(Debug)]
@@ -53,6 +46,16 @@ pub struct ProcessorConfig {
 }
 
 impl ProcessorConfig {
+    /// Limits the records of a transaction. A processor that catches up must still commit often, or its
+    /// group would count as not served. With fewer than 64 records in each, it would not catch up.
+    fn fetch(&self) -> FetchOptions {
+        FetchOptions {
+            bytes: 1,
+            wait: Duration::from_millis(25),
+            most: (64 * self.size).clamp(256 << 10, 1 << 20) as i32,
+        }
+    }
+
     fn transactional_id(&self) -> Arc<str> {
         Arc::from(format!("{}-{}", self.input_topic.name, self.input.1))
     }
@@ -155,7 +158,7 @@ impl Session {
         };
         let client = self.client;
         let reader = ReaderIdentity { client, assignment };
-        self.cursor.step(&reader, FETCH).await;
+        self.cursor.step(&reader, self.config.fetch()).await;
         self.cursor.position > self.position
     }
 

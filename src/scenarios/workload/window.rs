@@ -79,6 +79,12 @@ impl Window {
         self.batches.is_empty()
     }
 
+    pub fn is_oldest(&self, first: u64) -> bool {
+        self.batches
+            .front()
+            .is_some_and(|batch| batch.first == first)
+    }
+
     fn flying(&self) -> usize {
         let flies = |batch: &&Batch| batch.state == State::InFlight;
         self.batches.iter().filter(flies).count()

@@ -38,6 +38,8 @@ pub enum Bug {
     ConsumersStarve,
     /// The group coordinators of a restarted node never finish loading.
     CoordinatorStaysDead,
+    /// A restarted node gives no producer id to a new producer.
+    NoIdAfterRestart,
     /// Consumers receive records that are not committed.
     FetchPastHighWatermark,
     /// Every 50th Fetch response has a high watermark that is 10 too low.

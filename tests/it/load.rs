@@ -132,8 +132,15 @@ impl<'a> Loaded<'a> {
         });
         let deadline = Instant::now() + SETTLED_WITHIN;
         for mut workload in workloads {
+            workload.stop_load();
             // `judge` finds records that are still pending at the deadline.
-            workload.drain(deadline).await;
+            until("the load ends", async || {
+                let is_over = workload.is_drained() || Instant::now() > deadline;
+                is_over
+                    .then_some(())
+                    .ok_or_else(|| String::from("records are pending"))
+            })
+            .await;
             workload.end().await;
         }
         done

@@ -34,7 +34,7 @@ pub(crate) async fn commit(
     request.topics[0].partitions[0].committed_metadata = Some(StrBytes::from_static_str(METADATA));
     let connection = Connection::connect(addr, SOON).await?;
     let answer = connection.call(request, SOON).await?;
-    ErrorCode::check(offsets::commit_codes(&answer)[&0]).map_err(|code| refused(addr, code))
+    ErrorCode::check(offsets::commit_codes(&answer, topic)[&0]).map_err(|code| refused(addr, code))
 }
 
 /// The response with the committed offsets of a topic. The broker must be the group's coordinator.
@@ -47,7 +47,7 @@ pub(crate) async fn committed(
     let connection = Connection::connect(addr, SOON).await?;
     let request = offsets::question(group, topic, partitions);
     let answer = connection.call(request, SOON).await?;
-    match offsets::committed(&answer) {
+    match offsets::committed(&answer, topic) {
         Ok(_offsets) => Ok(answer),
         Err(code) => Err(refused(addr, ErrorCode(code))),
     }

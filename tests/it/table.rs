@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 44] = [
+const TABLE: [Row; 45] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 1),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -43,6 +43,7 @@ const TABLE: [Row; 44] = [
     Row("plain-batch-stored-twice", "leader-failover", Invariant::NoDuplicate, 1),
     Row("consumers-starve", "leader-failover", Invariant::Progress, 1),
     Row("coordinator-stays-dead", "rolling-restart", Invariant::Progress, 1),
+    Row("no-id-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
     Row("fetch-past-high-watermark", "network-partition", Invariant::HighWatermark, 1),
     Row("high-watermark-regresses", "node-failure-recovery", Invariant::HighWatermark, 1),
     Row("fetch-skips-a-batch", "topic-replication", Invariant::Order, 1),

@@ -182,7 +182,7 @@ impl Member {
     ) -> Result<BTreeMap<u32, Option<i64>>, MembershipError> {
         let request = offsets::question(&self.group, topic, partitions);
         let answer = self.call(request, self.timeouts.answer).await?;
-        match offsets::committed(&answer) {
+        match offsets::committed(&answer, topic) {
             Ok(consumed) => Ok(consumed),
             Err(code) => self.check(code).map(|()| BTreeMap::new()),
         }
@@ -208,7 +208,8 @@ impl Member {
     ) -> Result<(), MembershipError> {
         match answer {
             Ok(answer) => {
-                let mut codes = offsets::commit_codes(answer).into_values();
+                let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+                let mut codes = partitions.map(|partition| partition.error_code);
                 self.check(codes.find(|code| *code != 0).unwrap_or(0))
             }
             Err(error) => Err(MembershipError::Seek(error.clone().into())),

@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::Membership;
+use crate::client::ErrorCode;
 use crate::client::admin::{group_id, topic_name};
 
 /// An OffsetFetch request for partitions of one topic.
@@ -25,11 +26,23 @@ pub fn question(group: &str, topic: &str, partitions: &[u32]) -> OffsetFetchRequ
         .with_topics(Some(vec![topic]))
 }
 
-/// The committed offset of each partition, or the first error code.
-pub fn committed(answer: &OffsetFetchResponse) -> Result<BTreeMap<u32, Option<i64>>, i16> {
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+/// The committed offset of each partition of a topic, or the first error code. A response without the
+/// topic counts as UNKNOWN_TOPIC_OR_PARTITION.
+pub fn committed(
+    answer: &OffsetFetchResponse,
+    topic: &str,
+) -> Result<BTreeMap<u32, Option<i64>>, i16> {
+    let topics = answer
+        .topics
+        .iter()
+        .filter(|one| one.name.as_str() == topic);
+    let missing = topics
+        .clone()
+        .next()
+        .map_or(ErrorCode::UNKNOWN_TOPIC.0, |_| 0);
+    let partitions = topics.flat_map(|topic| &topic.partitions);
     let codes = partitions.clone().map(|partition| partition.error_code);
-    let mut codes = std::iter::once(answer.error_code).chain(codes);
+    let mut codes = [answer.error_code, missing].into_iter().chain(codes);
     if let Some(code) = codes.find(|code| *code != 0) {
         return Err(code);
     }
@@ -64,10 +77,39 @@ pub fn commit(
         .with_topics(vec![topic])
 }
 
-/// The error code of each partition, 0 for none.
-pub fn commit_codes(answer: &OffsetCommitResponse) -> BTreeMap<u32, i16> {
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+/// The error code of each partition of a topic, 0 for none.
+pub fn commit_codes(answer: &OffsetCommitResponse, topic: &str) -> BTreeMap<u32, i16> {
+    let topics = answer
+        .topics
+        .iter()
+        .filter(|one| one.name.as_str() == topic);
+    let partitions = topics.flat_map(|topic| &topic.partitions);
     partitions
         .map(|partition| (partition.partition_index as u32, partition.error_code))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::offset_commit_response::{
+        OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+    };
+    use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopic;
+
+    use super::*;
+
+    #[test]
+    fn a_response_about_another_topic_is_no_answer() {
+        let topic = OffsetFetchResponseTopic::default().with_name(topic_name("a"));
+        let fetched = OffsetFetchResponse::default().with_topics(vec![topic]);
+        assert!(committed(&fetched, "a").is_ok() && committed(&fetched, "b").is_err());
+        let topic = OffsetCommitResponseTopic::default()
+            .with_name(topic_name("a"))
+            .with_partitions(vec![OffsetCommitResponsePartition::default()]);
+        let stored = OffsetCommitResponse::default().with_topics(vec![topic]);
+        assert_eq!(
+            ["a", "b"].map(|name| commit_codes(&stored, name).len()),
+            [1, 0]
+        );
+    }
 }

@@ -180,6 +180,11 @@ pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
         && matches!(serving, ServingRole::Leader { epoch: 2.. })
 }
 
+/// Bug `no-id-after-restart`: whether InitProducerId is rejected.
+pub fn withholds_producer_ids() -> bool {
+    planted(Bug::NoIdAfterRestart) && is_restarted()
+}
+
 /// Bug `coordinator-stays-dead`: whether the group coordinators reject all requests.
 pub fn is_coordinator_dead() -> bool {
     planted(Bug::CoordinatorStaysDead) && is_restarted()

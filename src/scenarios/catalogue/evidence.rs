@@ -75,14 +75,16 @@ impl Scenario {
         [&[(producer, 0)], others].concat()
     }
 
-    /// The number of expectations that a complete run checks. The end of the load is one.
+    /// The number of expectations that a complete run checks. The end of the load is one, and after
+    /// faults the start of new clients is another.
     fn expectations(self, target: &Target) -> u32 {
-        1 + match self {
-            Self::GracefulShutdown if target.is_supervised() => 2,
-            Self::MetadataPersistence => metadata_persistence::EXPECTATIONS,
-            Self::QuorumLoss | Self::DiskLoss => 1,
-            _ => 0,
-        }
+        1 + u32::from(self.injects_faults())
+            + match self {
+                Self::GracefulShutdown if target.is_supervised() => 2,
+                Self::MetadataPersistence => metadata_persistence::EXPECTATIONS,
+                Self::QuorumLoss | Self::DiskLoss => 1,
+                _ => 0,
+            }
     }
 
     /// The longest gaps. Another engine has one limit for all, from its file.

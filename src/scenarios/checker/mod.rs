@@ -105,13 +105,16 @@ fn counts(facts: &HistoryIndex<'_>, invariants: &[InvariantReport]) -> Counts {
     };
     let allowed = facts.duplicates.iter();
     let allowed = allowed.filter(|double| facts.sent[double.index as usize].may_be_repeated());
-    let duplicated = broken(Invariant::NoDuplicate);
+    let allowed = allowed.count() as u64;
+    // The invariant is also violated by a batch that was rejected for no reason.
+    let duplicated =
+        broken(Invariant::NoDuplicate).map(|all| all.min(facts.duplicates.len() as u64 - allowed));
     Counts {
         acked: sent.then_some(facts.acked.len() as u64),
         read: acked(PresenceOnReplicas::Everywhere),
         lost: acked(PresenceOnReplicas::Missing),
         duplicated,
-        duplicates_allowed: duplicated.map(|_| allowed.count() as u64),
+        duplicates_allowed: duplicated.map(|_| allowed),
         reordered: broken(Invariant::Order),
         unknown: sent.then(|| unknown.count() as u64),
     }

@@ -25,11 +25,23 @@ pub fn rejoins(history: &History) -> Vec<Option<Interval>> {
         let mut all = history.nodes.iter();
         all.any(|earlier| earlier.node == event.node && earlier.at < event.at)
     });
-    let measured = again.map(|event| {
+    let again = again.map(|event| (event.node, event.at));
+    // Without a supervisor, the process starts with the command that ends the fault.
+    let faults = history.faults.iter().filter(|fault| {
+        history.nodes.is_empty() && matches!(fault.began.kind, FaultKind::Kill | FaultKind::Stop)
+    });
+    let commanded = faults.flat_map(|fault| {
+        fault
+            .began
+            .nodes
+            .iter()
+            .filter_map(|node| Some((*node, fault.ended?)))
+    });
+    let measured = again.chain(commanded).map(|(node, from)| {
         Some(Interval {
-            from: event.at,
-            to: in_sync_at(history, event.node, event.at)?,
-            what: format!("restart of {}", event.node),
+            from,
+            to: in_sync_at(history, node, from)?,
+            what: format!("restart of {node}"),
         })
     });
     measured.collect()

@@ -3,13 +3,16 @@
 
 use std::time::Duration;
 
+use futures::future::try_join_all;
+
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::ScenarioError;
+use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
+use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
-    ProduceAttempt, TopicPartition, extension,
+    ProduceAttempt, TopicPartition, extension, millis,
 };
-use crate::scenarios::workload::Recorder;
+use crate::scenarios::workload::{Recorder, identity_from, join_new_group};
 
 /// Records sent up to this time after a fault may still be acked without failing
 /// [`ScenarioRun::expect_no_acks`].
@@ -69,6 +72,46 @@ impl ScenarioRun {
             ack.map(|ack| format!("{} acked a record sent at {}", ack.broker, ack.sent))
         });
         self.expect(what, acked.map_or(Ok(()), Err));
+    }
+
+    /// Expects that a new producer gets its id from each broker, and that a new group can start, within
+    /// the limit of a group's gap. The running clients need neither.
+    pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
+        let (recorder, brokers, since) =
+            (&self.context.recorder, &self.context.brokers, self.now());
+        let topics = self.topics_left();
+        let (what, mut last) = ("new clients start", String::new());
+        let waited = until(what, self.limit(), async || {
+            let start = brokers.values().map(async |addr| {
+                identity_from(*addr)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                join_new_group(recorder, *addr, &topics[0]).await
+            });
+            try_join_all(start)
+                .await
+                .inspect_err(|why| last.clone_from(why))
+        });
+        if let Err(late) = waited.await {
+            return self.expect_in_time(Err(late));
+        }
+        let limits = recorder.with_history(|history| history.header.limits);
+        let limit = limits
+            .expect("a new history has limits")
+            .consumers
+            .duration();
+        let (took, extended) = (self.now().since(since), self.extended(limit, since));
+        let why = format!(
+            "it took {:.0} ms, and the limit is {:.0} ms; last status: {last}",
+            millis(took),
+            millis(extended)
+        );
+        if took > limit && (limit..extended).contains(&LONGEST_EXTENDED_LIMIT) {
+            self.not_observed(what, format!("the machine was too slow to judge: {why}"));
+        } else {
+            self.expect(what, (took <= extended).then_some(()).ok_or(why));
+        }
+        Ok(())
     }
 
     /// The limit of a wait from `since` until now, extended by this machine's delays.

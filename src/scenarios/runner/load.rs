@@ -1,13 +1,19 @@
 //! Starts and ends the load. A load ends only when its clients have been served: producers have their
 //! acks, consumers have read all records, and groups have committed them.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::{ScenarioError, until_now};
+use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
 use crate::scenarios::metrics::{OffsetAtTime, available, is_down, reached};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, Workload};
+
+const DRAINED: &str = "every record is acked or rejected";
+/// Clients that work off a backlog get at most this many times the limit of a wait.
+const LIMITS_FOR_BACKLOG: u32 = 6;
 
 impl ScenarioRun {
     /// Prepares the clients of a topic and starts their load.
@@ -46,9 +52,15 @@ impl ScenarioRun {
     /// A missed deadline is recorded, and the scenario goes on: the logs may show the reason.
     async fn end_loads(&mut self, is_ending: impl Fn(u32) -> bool) -> Result<(), ScenarioError> {
         self.loaded.retain(|topic| !is_ending(topic.number));
-        self.drain(&is_ending).await?;
-        let goals = self.consumer_goals(&is_ending, |acked| acked.last().copied());
-        self.consumers_reach("the last record", &goals).await?;
+        match self.drain(&is_ending).await {
+            Ok(()) => {
+                self.expect(DRAINED, Ok(()));
+                let goals = self.consumer_goals(&is_ending, |acked| acked.last().copied());
+                self.consumers_reach("the last record", &goals).await?;
+            }
+            // No wait follows: the groups of aborted processors would seem to starve in it.
+            late => self.expect_in_time(late)?,
+        }
         let ending = self.workloads.extract_if(.., |load| is_ending(load.topic));
         futures::future::join_all(ending.map(Workload::end)).await;
         Ok(())
@@ -56,23 +68,23 @@ impl ScenarioRun {
 
     /// Stops the producers, and waits until every pending record is acked or rejected.
     async fn drain(&mut self, is_ending: impl Fn(u32) -> bool) -> Result<(), ScenarioError> {
-        let (within, mut is_drained) = (self.limit(), true);
-        let deadline = Instant::now() + within;
+        let (limit, recorder) = (self.limit(), &self.context.recorder);
         // One after the other, because a processor ends only after the producers of its input.
         for workload in self
             .workloads
             .iter_mut()
             .filter(|load| is_ending(load.topic))
         {
-            is_drained &= workload.drain(deadline).await;
+            workload.stop_load();
+            let topic = &self.topics[workload.topic as usize];
+            let pending = || {
+                let acked: i64 = topic.all().map(|one| recorder.acked_end(one)).sum();
+                let why = || String::from("some records were still pending");
+                (!workload.is_drained()).then(|| (acked, why()))
+            };
+            while_advancing(DRAINED, limit, pending).await?;
         }
-        let what = String::from("every record is acked or rejected");
-        if is_drained {
-            self.expect(&what, Ok(()));
-            return Ok(());
-        }
-        let last = String::from("some records were still pending");
-        self.expect_in_time(Err(ScenarioError::TimedOut { what, within, last }))
+        Ok(())
     }
 
     /// Waits until each consumer and group is past a record that was acked from `since` on. Without
@@ -117,15 +129,39 @@ impl ScenarioRun {
 
     async fn consumers_reach(&self, what: &str, goals: &[Goal]) -> Result<(), ScenarioError> {
         let what = format!("consumers and groups get to {what}");
-        let waited = until_now(&what, self.limit(), || {
-            let missed = |history: &History| goals.iter().find_map(|goal| goal.missed(history));
-            self.context
-                .recorder
-                .with_history(missed)
-                .map_or(Ok(()), Err)
-        });
-        self.expect_in_time(waited.await)
+        let missed = || {
+            self.context.recorder.with_history(|history| {
+                let mut goals = goals.iter().enumerate();
+                goals.find_map(|(place, goal)| {
+                    let at = goal.position(history);
+                    (at < goal.end).then(|| ((place, at), goal.describe(history, at)))
+                })
+            })
+        };
+        self.expect_in_time(while_advancing(&what, self.limit(), missed).await)
     }
+}
+
+/// Waits until `missing` returns `None`. Until then it returns a position, and a description of it. The
+/// limit starts again when the position changes, because a client with a backlog is being served.
+async fn while_advancing<P: PartialEq>(
+    what: &str,
+    limit: Duration,
+    mut missing: impl FnMut() -> Option<(P, String)>,
+) -> Result<(), ScenarioError> {
+    let (began, within) = (Instant::now(), limit * LIMITS_FOR_BACKLOG);
+    while let Some((position, last)) = missing() {
+        if began.elapsed() > within {
+            let what = what.to_owned();
+            return Err(ScenarioError::TimedOut { what, within, last });
+        }
+        until(what, limit, async || match missing() {
+            Some((now, last)) if now == position => Err(last),
+            _ => Ok(()),
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 /// The offset up to which a consumer has to read, or a group has to commit.
@@ -136,20 +172,37 @@ struct Goal {
 }
 
 impl Goal {
-    /// Says where the client is, unless it has reached the goal.
-    fn missed(&self, history: &History) -> Option<String> {
-        let Self {
-            client,
-            partition,
-            end,
-        } = *self;
-        let newest = reached(history, client, partition).next_back();
-        let at = newest.map_or(0, |position| position.end);
-        (at < end).then(|| {
-            format!(
-                "{client}, {}: at offset {at} of {end}",
-                history.name_of(partition)
-            )
-        })
+    fn position(&self, history: &History) -> i64 {
+        let newest = reached(history, self.client, self.partition).next_back();
+        newest.map_or(0, |position| position.end)
+    }
+
+    fn describe(&self, history: &History, at: i64) -> String {
+        let name = history.name_of(self.partition);
+        format!("{}, {name}: at offset {at} of {}", self.client, self.end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The time after which the wait for a client ends that never arrives, and moves by `step`.
+    async fn given_up_after(step: u64) -> Duration {
+        let mut position = 0;
+        let missing = || {
+            position += step;
+            Some((position, String::new()))
+        };
+        match while_advancing("", Duration::from_millis(5), missing).await {
+            Err(ScenarioError::TimedOut { within, .. }) => within,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_backlog_extends_the_wait_but_not_for_ever() {
+        assert_eq!(given_up_after(0).await, Duration::from_millis(5));
+        assert_eq!(given_up_after(1).await, Duration::from_millis(30));
     }
 }

@@ -186,11 +186,11 @@ impl ScenarioRun {
         self.acks("load before the fault").await
     }
 
-    /// Records that all faults are healed, waits for acks, and runs the final checks.
+    /// Records that all faults are healed, waits for acks and for new clients, and runs the final checks.
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
         self.all_healed();
         self.phase(Phase::After, true);
-        self.acks("load after healing").await?;
+        tokio::try_join!(self.acks("load after healing"), self.new_clients_start())?;
         self.run_final_checks().await
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kafka_protocol::messages::FetchResponse;
 
 use super::contents::{Bounds, fetched, last_stable_lag, read};
-use super::route::{BrokerRotation, RETRY_PAUSE};
+use super::route::{BrokerRotation, RETRY_PAUSE, throttle};
 use super::{LoadTopic, RunContext};
 use crate::client::ClientError;
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
@@ -98,7 +98,7 @@ impl Cursor {
     }
 
     /// Sends one fetch and moves the position to the offset after the returned records. Pauses
-    /// after a failure.
+    /// after a failure, and if the broker throttles the client.
     pub async fn step(&mut self, reader: &ReaderIdentity, options: FetchOptions) {
         match self.context.leaders.of(self.partition) {
             Some(leader) => self.route.go_to(leader),
@@ -122,6 +122,10 @@ impl Cursor {
         if let Err(error) = &response {
             self.route.note_failure(error);
         }
+        let pause = response
+            .as_ref()
+            .ok()
+            .and_then(|answer| throttle(answer.throttle_time_ms));
         let answer = self.take(response);
         let failed = !matches!(answer, ReadAnswer::Records { .. });
         self.context.recorder.record(Event::Read(Read {
@@ -134,8 +138,8 @@ impl Cursor {
             broker,
             answer,
         }));
-        if failed {
-            tokio::time::sleep(RETRY_PAUSE).await;
+        if let Some(pause) = pause.or(failed.then_some(RETRY_PAUSE)) {
+            tokio::time::sleep(pause).await;
         }
     }
 

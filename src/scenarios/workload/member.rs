@@ -300,7 +300,7 @@ impl Member {
                 sent,
                 answered,
                 broker: member.coordinator(),
-                outcome: commit_outcome(&answer, *partition),
+                outcome: commit_outcome(&answer, &self.topic.name, *partition),
             }));
         }
         member.settle(&answer)
@@ -321,10 +321,11 @@ const NOT_COMMITTED: [i16; 6] = [22, 24, 25, 27, 28, 30];
 
 fn commit_outcome(
     answer: &Result<OffsetCommitResponse, ClientError>,
+    topic: &str,
     partition: u32,
 ) -> CommitOutcome {
     let codes = match answer {
-        Ok(answer) => offsets::commit_codes(answer),
+        Ok(answer) => offsets::commit_codes(answer, topic),
         Err(error) => {
             let why = error.to_string();
             return CommitOutcome::Unknown { why };
@@ -349,6 +350,36 @@ pub fn group_of(topic: &LoadTopic) -> String {
     format!("{}-readers", topic.name)
 }
 
+/// Does what a new consumer does before its first fetch: joins a new group, and fetches its offsets.
+pub async fn join_new_group(
+    recorder: &Recorder,
+    broker: SocketAddr,
+    topic: &LoadTopic,
+) -> Result<(), String> {
+    // A member of an earlier attempt would hold up the rebalance of the same group.
+    let group = format!("{}-{}", topic.name, recorder.next_client());
+    let timeouts = MemberTimeouts {
+        answer: recorder.timeout(TIMEOUTS.answer),
+        ..TIMEOUTS
+    };
+    let member = group::Member::find(broker, &group, Membership::default(), timeouts).await;
+    let mut member = member.map_err(|error| error.to_string())?;
+    let offsets = async {
+        let assigned = member.join(&topic.name).await?;
+        member.committed(&topic.name, &assigned).await
+    };
+    let offsets = offsets.await.map_err(|error| error.to_string());
+    // If that fails, the session timeout removes the member.
+    drop(member.leave().await);
+    match offsets?.len() {
+        found if found == topic.partitions as usize => Ok(()),
+        found => Err(format!(
+            "the only member of a group got {found} of {} partitions",
+            topic.partitions
+        )),
+    }
+}
+
 /// The offsets that a topic's group has committed, from the coordinator that `broker` reports.
 pub async fn committed_offsets(
     recorder: &Recorder,
@@ -370,7 +401,8 @@ pub async fn committed_offsets(
     let answer = coordinator.call(request, ANSWER_WITHIN).await;
     let answer = answer.map_err(|error| failed(&error))?;
     let answered = recorder.now();
-    let offsets = offsets::committed(&answer).map_err(|code| ErrorCode(code).to_string())?;
+    let offsets =
+        offsets::committed(&answer, &topic.name).map_err(|code| ErrorCode(code).to_string())?;
     let committed = offsets
         .into_iter()
         .map(|(partition, offset)| CommittedOffset {

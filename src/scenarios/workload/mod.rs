@@ -34,7 +34,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use super::error::{ScenarioError, until};
 use super::history::{History, LoadClient, TopicPartition, ValueHeader, ValueId, topic_hash};
@@ -54,7 +54,7 @@ use session::ProcessorConfig;
 use spans::ClientSpans;
 
 pub use contents::{AbortedBatches, fetched};
-pub use member::{committed_offsets, group_of};
+pub use member::{committed_offsets, group_of, join_new_group};
 pub use metadata_observer::{Leaders, seen as metadata_seen};
 pub use recorder::{HistorySink, ProgressSnapshot, Recorder};
 pub use replica::{Replica, write_probe};
@@ -364,9 +364,8 @@ impl Workload {
         self.keep_open.send_replace(KeepOpen::No);
     }
 
-    /// Stops the load and waits until all pending records are acked or given up; `false` if the
-    /// deadline passes first.
-    pub async fn drain(&mut self, deadline: tokio::time::Instant) -> bool {
+    /// Stops the load. The producers go on until all pending records are acked or given up.
+    pub fn stop_load(&mut self) {
         self.end_transaction();
         self.spans.stop_load();
         self.load.send_modify(|load| {
@@ -374,9 +373,14 @@ impl Workload {
                 *load = LoadState::Stopped(since);
             }
         });
-        let settled = tokio::time::timeout_at(deadline, join(&mut self.producers)).await;
-        abort(&mut self.producers).await;
-        settled.is_ok()
+    }
+
+    /// Whether all producers have ended.
+    pub fn is_drained(&mut self) -> bool {
+        while let Some(ended) = self.producers.try_join_next() {
+            resume_panic(ended);
+        }
+        self.producers.is_empty()
     }
 
     /// The consumers and groups, with their partitions.
@@ -397,15 +401,19 @@ impl Workload {
     }
 }
 
-/// Waits until all clients have ended. A panic of a client is a bug in this program: it ends the
-/// scenario.
+/// Waits until all clients have ended.
 async fn join(clients: &mut JoinSet<()>) {
     while let Some(ended) = clients.join_next().await {
-        if let Err(error) = ended
-            && error.is_panic()
-        {
-            std::panic::resume_unwind(error.into_panic());
-        }
+        resume_panic(ended);
+    }
+}
+
+/// A panic of a client is a bug in this program: it ends the scenario.
+fn resume_panic(ended: Result<(), JoinError>) {
+    if let Err(error) = ended
+        && error.is_panic()
+    {
+        std::panic::resume_unwind(error.into_panic());
     }
 }
 
@@ -456,7 +464,7 @@ async fn identity(context: &RunContext) -> Result<ProducerIdentity, ScenarioErro
     .await
 }
 
-async fn identity_from(addr: SocketAddr) -> Result<ProducerIdentity, CallError> {
+pub async fn identity_from(addr: SocketAddr) -> Result<ProducerIdentity, CallError> {
     let admin = Admin::connect(addr, ANSWER_WITHIN).await?;
     admin.init_producer_id().await
 }

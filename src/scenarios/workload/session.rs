@@ -335,12 +335,16 @@ async fn committed(
     let group = group_of(&config.input_topic);
     let partition = config.input;
     let question = offsets::question(&group, &config.input_topic.name, &[partition.1]);
-    let code = |answer: &OffsetFetchResponse| offsets::committed(answer).err().unwrap_or(0);
+    let code = |answer: &OffsetFetchResponse| {
+        offsets::committed(answer, &config.input_topic.name)
+            .err()
+            .unwrap_or(0)
+    };
     let recorder = &config.context.recorder;
     let sent = recorder.now();
     let question = question.with_require_stable(true);
     let found = coordinator.call_until_ok(question, code).await;
-    let offsets = offsets::committed(&found.answer).unwrap_or_default();
+    let offsets = offsets::committed(&found.answer, &config.input_topic.name).unwrap_or_default();
     let offset = offsets.get(&partition.1).copied().flatten();
     recorder.record(Event::Committed(CommittedOffset {
         client,

@@ -5,6 +5,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::HandlerContext;
+use crate::node::planted_bugs;
 use crate::node::transactions::Producer;
 
 /// Returns an id that no producer has had before, or the next epoch of a transactional producer.
@@ -37,6 +38,9 @@ fn check(request: &InitProducerIdRequest) -> Result<(), ResponseError> {
 
 /// Failures to allocate an id are temporary, so the client gets an error that every client retries.
 async fn allocate(cx: &HandlerContext) -> Result<Producer, ResponseError> {
+    if planted_bugs::withholds_producer_ids() {
+        return Err(ResponseError::CoordinatorLoadInProgress);
+    }
     let id = cx.cluster.allocate_producer_id().await;
     id.map(|id| Producer { id, epoch: 0 })
         .map_err(|_passing| ResponseError::CoordinatorLoadInProgress)

@@ -13,8 +13,8 @@ use std::time::Duration;
 use super::Interval;
 use super::leadership::{stops, without_majority};
 use crate::scenarios::history::{
-    ClientId, ClientSpan, Commit, CommitOutcome, Fault, History, LoadClient, Micros,
-    ProduceAttempt, Read, Records, TopicPartition, TransactionOutcome, ValueId,
+    ClientId, ClientSpan, Commit, CommitOutcome, Fault, FaultKind, History, LoadClient, Micros,
+    NodeChange, ProduceAttempt, Read, Records, TopicPartition, TransactionOutcome, ValueId,
 };
 
 /// How the cluster served one client in one partition.
@@ -251,9 +251,24 @@ fn excused(history: &History, span: &ClientSpan) -> Vec<Range<Micros>> {
         .iter()
         .filter(|one| one.covers(span.client, span.partition));
     let down = stops_of(history, span.client);
-    let down = down.map(|fault| fault.began.at..fault.ended.unwrap_or(Micros::MAX));
+    let down = down.map(|fault| fault.began.at..back_at(history, span.client, fault));
     let exceptions = exceptions.map(|exception| exception.began..exception.ended);
     exceptions.chain(down).collect()
+}
+
+/// When the node that a client reads is back. A new process opens its Kafka port only when it is ready.
+fn back_at(history: &History, client: LoadClient, fault: &Fault) -> Micros {
+    let ended = fault.ended.unwrap_or(Micros::MAX);
+    let mut later = history
+        .nodes
+        .iter()
+        .filter(|event| event.at >= ended && client == LoadClient::ReadCommitted(event.node));
+    match (later.next().map(|event| &event.change), later.next()) {
+        (Some(NodeChange::Spawned { .. }), Some(next)) if fault.began.kind != FaultKind::Pause => {
+            next.at
+        }
+        _ => ended,
+    }
 }
 
 /// Whether a client reads one replica, whose node is down at the end of the history.

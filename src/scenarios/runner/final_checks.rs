@@ -9,7 +9,7 @@ use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until};
-use crate::scenarios::history::{Event, TopicPartition};
+use crate::scenarios::history::{Event, History, TopicPartition};
 use crate::scenarios::workload::{
     LoadTopic, Replica, Searcher, abort, committed_offsets, group_of, metadata_seen,
 };
@@ -39,7 +39,10 @@ impl ScenarioRun {
             None => Vec::new(),
         };
         if failures.is_empty() {
-            self.all_healed();
+            // Another such event would devalue the replicas that were read already.
+            if !self.context.recorder.with_history(is_healed) {
+                self.all_healed();
+            }
             // If a node does not answer, the checker notices the missing metadata.
             drop(self.read_metadata().await);
         }
@@ -233,6 +236,13 @@ impl ScenarioRun {
         }
         Ok(())
     }
+}
+
+fn is_healed(history: &History) -> bool {
+    let mut faults = history.faults.iter();
+    history
+        .healed
+        .is_some_and(|healed| faults.all(|fault| fault.began.at < healed))
 }
 
 /// Whether a partition of one of the scenario's topics has no leader, or a replica outside its ISR.

@@ -31,6 +31,17 @@ impl ScenarioRun {
         Ok(())
     }
 
+    /// Adds a producer with a new id to the load on the first topic.
+    pub async fn add_new_producer(&mut self) -> Result<(), ScenarioError> {
+        let topic = self.topics[0].clone();
+        let started = self.load(&topic, LoadProfile::NewProducer).await;
+        if started.is_ok() {
+            // It has to end before a processor of its records.
+            self.workloads.rotate_right(1);
+        }
+        self.expect_in_time(started)
+    }
+
     /// Starts clients that process the records of `input` in transactions and write to `output`.
     pub fn process(&mut self, input: &LoadTopic, output: &LoadTopic) {
         let workload = Workload::process(&self.context, input, output, self.plan.size);

@@ -186,11 +186,15 @@ impl ScenarioRun {
         self.acks("load before the fault").await
     }
 
-    /// Records that all faults are healed, waits for acks and for new clients, and runs the final checks.
+    /// Records that all faults are healed, starts new clients and a rebalance, waits for acks, and
+    /// runs the final checks.
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
         self.all_healed();
         self.phase(Phase::After, true);
-        tokio::try_join!(self.acks("load after healing"), self.new_clients_start())?;
+        self.new_clients_start().await?;
+        self.workloads.iter().for_each(Workload::rebalance);
+        self.add_new_producer().await?;
+        self.acks("load after healing").await?;
         self.run_final_checks().await
     }
 

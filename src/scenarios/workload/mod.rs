@@ -38,9 +38,9 @@ use tokio::task::{JoinError, JoinSet};
 
 use super::error::{ScenarioError, until};
 use super::history::{History, LoadClient, TopicPartition, ValueHeader, ValueId, topic_hash};
-use crate::client::CallError;
 use crate::client::admin::{Admin, ProducerIdentity};
 use crate::client::producer::Acks;
+use crate::client::{CallError, ClientError};
 use crate::model::NodeId;
 use crate::model::defaults::PROGRESS_WITHIN;
 use consumer::Cursor;
@@ -72,6 +72,8 @@ const LONG_TIMEOUT_RATE: f64 = 20.0;
 const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of records per second and partition from each producer that sends only to one node.
 const STAYING_RATE: f64 = 20.0;
+/// Number of records per second and partition of [`LoadProfile::NewProducer`].
+const NEW_PRODUCER_RATE: f64 = 10.0;
 /// The history identifies a client's connections by number. For each partition of a producer, the
 /// numbers start at another multiple of this, so that they do not overlap.
 const CONNECTIONS: u32 = 100_000;
@@ -130,6 +132,8 @@ pub enum LoadProfile {
     /// Plain producers with a timeout that is longer than any fault, so that they receive the
     /// response of a leader after its pause.
     LongTimeout,
+    /// An idempotent producer with few records, which starts beside another load.
+    NewProducer,
 }
 
 #[derive(Debug)]
@@ -144,6 +148,7 @@ pub struct Workload {
     keep_open: watch::Sender<KeepOpen>,
     /// Makes the members leave their consumer group.
     stop: watch::Sender<bool>,
+    rejoin: watch::Sender<()>,
     spans: ClientSpans,
 }
 
@@ -158,6 +163,7 @@ impl Workload {
             members: JoinSet::new(),
             keep_open: watch::Sender::new(KeepOpen::No),
             stop: watch::Sender::new(false),
+            rejoin: watch::Sender::new(()),
             spans: ClientSpans::new(&context.recorder),
         }
     }
@@ -241,15 +247,15 @@ impl Workload {
                 workload.add_producer(context, topic, idempotent, endless(0.75));
                 workload.add_producer(context, topic, plain, endless(0.25));
                 workload.add_staying(context, topic, plain);
-                for _ in 0..MEMBERS {
-                    let member = Member::new(context, topic, workload.stop.subscribe());
-                    workload.members.spawn(member.run());
-                }
-                workload.spans.add_group(topic);
+                workload.add_group(context, topic);
                 workload.add_consumers(context, topic);
             }
             LoadProfile::Idempotent | LoadProfile::ReducedIdempotent => {
                 workload.add_producer(context, topic, idempotent, endless(1.0));
+            }
+            LoadProfile::NewProducer => {
+                let few = |_partition| pace(NEW_PRODUCER_RATE, u64::MAX);
+                workload.add_producer(context, topic, idempotent, few);
             }
             LoadProfile::Exactly(total) => {
                 let parts = u64::from(topic.partitions);
@@ -331,6 +337,15 @@ impl Workload {
         }
     }
 
+    fn add_group(&mut self, context: &RunContext, topic: &LoadTopic) {
+        for _ in 0..MEMBERS {
+            let (stop, rejoin) = (self.stop.subscribe(), self.rejoin.subscribe());
+            self.members
+                .spawn(Member::new(context, topic, stop, rejoin).run());
+        }
+        self.spans.add_group(topic);
+    }
+
     fn add_consumers(&mut self, context: &RunContext, topic: &LoadTopic) {
         let (reader, poller) = (
             context.recorder.next_client(),
@@ -354,6 +369,11 @@ impl Workload {
     /// Keeps the next transaction that will be aborted open until [`Self::end_transaction`].
     pub fn keep_transaction_open(&self) {
         self.keep_open.send_replace(KeepOpen::Requested);
+    }
+
+    /// Makes the members of the group join again.
+    pub fn rebalance(&self) {
+        self.rejoin.send_replace(());
     }
 
     pub fn has_open_transaction(&self) -> bool {
@@ -466,7 +486,11 @@ async fn identity(context: &RunContext) -> Result<ProducerIdentity, ScenarioErro
 
 pub async fn identity_from(addr: SocketAddr) -> Result<ProducerIdentity, CallError> {
     let admin = Admin::connect(addr, ANSWER_WITHIN).await?;
-    admin.init_producer_id().await
+    let identity = admin.init_producer_id().await?;
+    if identity.id < 0 || identity.epoch < 0 {
+        return Err(ClientError::malformed(addr, "a negative producer id or epoch").into());
+    }
+    Ok(identity)
 }
 
 pub fn brokers(nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>) -> Brokers {

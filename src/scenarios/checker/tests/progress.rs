@@ -10,8 +10,8 @@ use crate::scenarios::checker::{InvariantReport, check_history};
 use crate::scenarios::history::{
     ClientId, ClientKind, ClientSpan, CommitOutcome, DelaySource, EndReason, Event, FaultBegan,
     FaultEnded, FaultId, FaultKind, GapException, GapLimits, History, LoadClient, MachineDelay,
-    MemberLost, Micros, ProduceAttempt, ProduceOutcome, StableRead, Transaction,
-    TransactionOutcome, ValueId, ValueRange,
+    MemberLost, Micros, NodeChange, NodeEvent, ProduceAttempt, ProduceOutcome, StableRead,
+    Transaction, TransactionOutcome, ValueId, ValueRange,
 };
 
 const PRODUCER: LoadClient = LoadClient::Producer {
@@ -306,7 +306,7 @@ fn an_interrupted_run_says_nothing_about_gaps() {
 
 #[test]
 fn a_consumer_of_one_replica_is_excused_only_while_that_node_is_down() {
-    let starving_with_a_kill_of = |killed: NodeId| {
+    let starving_with_a_kill_of = |killed: NodeId, (ready, read_at): (u64, u64)| {
         let (node, fault) = (NODES[0], FaultId(0));
         let stable = |at, records: &[(i64, u64)]| {
             let answered = ms(at);
@@ -321,6 +321,13 @@ fn a_consumer_of_one_replica_is_excused_only_while_that_node_is_down() {
                 goal: None,
                 unread: None,
                 records,
+            })
+        };
+        let change = |at, change| {
+            Event::Node(NodeEvent {
+                at: ms(at),
+                node: killed,
+                change,
             })
         };
         let history = acks(&[100])
@@ -347,9 +354,12 @@ fn a_consumer_of_one_replica_is_excused_only_while_that_node_is_down() {
                 at: ms(4_000),
                 fault,
             }))
-            .event(stable(5_000, &[(0, 0)]));
-        result(ran(history, LoadClient::ReadCommitted(node), 6_000))
+            .event(change(4_010, NodeChange::Spawned { pid: 1 }))
+            .event(change(ready, NodeChange::Ready))
+            .event(stable(read_at, &[(0, 0)]));
+        result(ran(history, LoadClient::ReadCommitted(node), 9_000))
     };
-    assert_eq!(starving_with_a_kill_of(NODES[0]), Passed);
-    assert_eq!(starving_with_a_kill_of(NODES[1]), Failed);
+    assert_eq!(starving_with_a_kill_of(NODES[0], (6_000, 7_000)), Passed);
+    assert_eq!(starving_with_a_kill_of(NODES[0], (4_100, 7_000)), Failed);
+    assert_eq!(starving_with_a_kill_of(NODES[1], (6_000, 7_000)), Failed);
 }

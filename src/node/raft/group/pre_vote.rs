@@ -3,6 +3,9 @@
 //! On a busy machine, a node may not know yet that another candidate has won an election. Its own
 //! campaign would depose the new leader. The voters that elected this leader prevent that: they do
 //! not support the campaign.
+//!
+//! Nor does a voter support a candidate whose log is shorter than its own (Ongaro's dissertation, 9.6).
+//! That candidate cannot get its vote, but would raise the term that the others have to exceed.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -15,6 +18,7 @@ use super::RaftGroup;
 use crate::model::{BootId, NodeId};
 use crate::node::link::{Channel, PeerMethod};
 use crate::node::raft::codec;
+use crate::node::storage::LogPosition;
 
 /// How long a new leader has to commit an entry of its term. This takes milliseconds unless a disk
 /// or a connection is at fault. After that, other replicas may campaign.
@@ -42,7 +46,7 @@ impl RaftGroup {
     }
 
     async fn has_support(&self, timeout: Duration) -> bool {
-        let request = codec::encode(&self.me().0);
+        let request = codec::encode(&(self.me().0, self.log().state().last));
         let ask = async |voter: NodeId| {
             let (method, payload) = (PeerMethod::PreVote, request.clone());
             let (channel, links) = (Channel::Control, &self.links);
@@ -79,8 +83,11 @@ impl RaftGroup {
     }
 
     pub fn handle_pre_vote(&self, request: Bytes) -> io::Result<Bytes> {
-        let candidate = NodeId(codec::decode(request)?);
-        Ok(codec::encode(&self.supports(candidate)))
+        let (candidate, end): (u64, Option<LogPosition>) = codec::decode(request)?;
+        let is_up_to_date = end >= self.log().state().last;
+        Ok(codec::encode(
+            &(is_up_to_date && self.supports(NodeId(candidate))),
+        ))
     }
 
     /// Whether this voter supports a campaign of `candidate`. It does not if it leads the group, or

@@ -68,6 +68,7 @@ fn named_leaders(facts: &HistoryIndex<'_>, leaders: &mut Leaders, findings: &mut
         for (response, seen) in facts.history.metadata_of(*partition) {
             // The epoch is -1 if the broker does not report it.
             if let Some(leader) = seen.leader.filter(|_| seen.epoch >= 0) {
+                findings.examined += 1;
                 let leader = (leader, LeaderEvidence::NamedBy(response.node));
                 add_leader(leaders, (*partition, seen.epoch), leader, findings);
             }
@@ -243,5 +244,13 @@ mod tests {
         };
         assert_eq!(with_epoch(1), InvariantResult::Passed);
         assert_eq!(with_epoch(2), InvariantResult::Failed);
+    }
+
+    #[test]
+    fn metadata_is_evidence_if_every_batch_was_retried() {
+        let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
+        let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 0 }));
+        let history = history.event(Event::Metadata(metadata(1, 1, 1)));
+        assert_eq!(result(history.copies(&[1])), InvariantResult::Passed);
     }
 }

@@ -9,9 +9,12 @@ from functools import partial
 from pathlib import Path
 
 from cluster import Cluster
+from applications import PRODUCERS, run_with_fault
 from registries import INSTALLED, maven
 
 OLD, NEW = "3.9.1", "4.1.1"
+# This version has a version of ApiVersions that the relays cannot read.
+NEWEST = "4.4.0"
 SCENARIOS = (
     "clean-startup topic-replication node-failure-recovery leader-failover graceful-shutdown "
     "metadata-persistence network-partition"
@@ -71,10 +74,20 @@ def compare(binary):
     assert None not in [*own.values(), *kafka.values()], envelope
 
 
+def newest_producer(binary):
+    source = PRODUCERS["Java"]
+    java = maven("kafka-clients")(INSTALLED / f"Java-{NEWEST}", NEWEST)(str(source))
+    program = [*java[:-1], source.stem, "numbers", "40", "true"]
+    application = run_with_fault(binary, program, "leader-kill", *engine(NEWEST))
+    assert application["verdict"] == "pass", application["text"]
+
+
 def cases(binary):
     for name in SCENARIOS:
         yield f"{NEW} {name}", partial(scenario, binary, NEW, name)
     yield f"{NEW} acks=1", partial(scenario, binary, NEW, "network-partition", "--acks", "1", expected="expected-loss")
     yield f"{NEW} commands", partial(commands, binary)
     yield f"{NEW} compare", partial(compare, binary)
+    yield f"{NEWEST} all", partial(scenario, binary, NEWEST, "all")
+    yield f"{NEWEST} Java producer", partial(newest_producer, binary)
     yield f"{OLD} network-partition", partial(scenario, binary, OLD, "network-partition")

@@ -31,9 +31,10 @@ await cluster.close();
 @cache
 def build():
     """Returns the paths of the packages. `run` would end a release build on a slow machine too early."""
-    maturin = INSTALLED / "maturin"
-    pypi("maturin=={}")(maturin, "1.16.0")
-    words = ["env", f"PATH={maturin}/bin:{os.environ['PATH']}", HERE.parent / "packaging/build", INSTALLED / "packages"]
+    maturin = INSTALLED / "maturin-zig"
+    pypi("maturin=={}", "ziglang==0.15.2")(maturin, "1.16.0")
+    words = ["env", f"PATH={maturin}/bin:{os.environ['PATH']}", f"PYTHONPATH={maturin}"]
+    words += [HERE.parent / "packaging/build", INSTALLED / "packages"]
     return subprocess.check_output(words, text=True, timeout=7200).splitlines()
 
 

@@ -7,6 +7,7 @@ mod cli;
 pub mod client;
 pub mod model;
 mod node;
+mod platform;
 mod ports;
 pub mod protocol;
 pub mod scenarios;

@@ -1,4 +1,4 @@
-# Builds and tests the wheel and the npm packages. For a tag, attaches them to its GitHub release.
+# Builds and tests the binary, the wheel and the npm packages. For a tag, attaches them to its GitHub release.
 name: release
 
 on:
@@ -10,12 +10,15 @@ permissions:
   contents: read
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
   build:
+    needs: test
     strategy:
       fail-fast: false
       matrix:
-        # An old Ubuntu, because the binary needs the glibc that it was built with, or a later one.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm, macos-15-intel, macos-15]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v5

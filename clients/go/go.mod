@@ -1,3 +1,3 @@
-module github.com/chronik-dev/chronik-dev/clients/go
+module chronik-dev/clients/go
 
 go 1.22

@@ -8,6 +8,10 @@ use crate::supervisor::{
 };
 
 const DOCTOR: &str = "chronik-dev doctor looks for the usual causes";
+const OTHER_DIRECTORY: &str = "choose a directory that this user can write and that has space: with TMPDIR for `run`, \
+    `scenario` and --ephemeral, else with --data-dir; XDG_DATA_HOME has the list of clusters";
+const WIPE_OTHERS: &str =
+    "remove a cluster of `chronik-dev ls` with `down --wipe`, or choose ports: --port-base PORT";
 const PORTS: &str = "chronik-dev ports shows which process uses which port";
 
 /// A chronik-dev command for this cluster, as a user would type it.
@@ -53,6 +57,16 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
                 .chain([show])
                 .collect()
         }
+        Problem::LogsKept(directory) => vec![
+            format!("the nodes' logs are kept in {}", directory.display()),
+            DOCTOR.into(),
+        ],
+        Problem::DetachedBroker => vec![
+            format!("{} shows the process; stop it yourself", command("ports")),
+            "signals reach only the process group of an engine's command; for a broker in a container, \
+             use `scenario --bootstrap` with --fault-commands".into(),
+        ],
+        Problem::UnusableDirectory => vec![OTHER_DIRECTORY.into()],
         Problem::InvalidFault => vec![format!(
             "chronik-dev net --help shows examples; {} shows the nodes",
             command("status")
@@ -84,6 +98,13 @@ impl StartError {
                     "--cluster NAME starts a separate cluster".into(),
                 ],
             ),
+            Self::RunsElsewhere { .. } => {
+                let down = command(cluster.as_str(), "down");
+                (
+                    ControlErrorCode::Usage,
+                    vec![format!("{down}, then repeat this command")],
+                )
+            }
             Self::WrongCluster { found, asked, .. } => (
                 ControlErrorCode::Precondition,
                 vec![
@@ -99,6 +120,9 @@ impl StartError {
                 ControlErrorCode::PortTaken,
                 vec![PORTS.into(), free_port(conflict)],
             ),
+            Self::NodePorts(LeaseError::AllStored) => {
+                (ControlErrorCode::PortTaken, vec![WIPE_OTHERS.into()])
+            }
             Self::NodePorts(LeaseError::Taken(_) | LeaseError::Exhausted { .. }) => {
                 let other = "stop that process, or choose other ports: --port-base PORT";
                 (
@@ -106,7 +130,9 @@ impl StartError {
                     vec![PORTS.into(), other.into()],
                 )
             }
-            Self::NodePorts(LeaseError::Plan(_)) => (ControlErrorCode::Usage, Vec::new()),
+            Self::NodePorts(LeaseError::Plan(_)) | Self::TooManyNodes { .. } => {
+                (ControlErrorCode::Usage, Vec::new())
+            }
             Self::NodePorts(LeaseError::Locks(_) | LeaseError::Socket { .. }) | Self::Locks(_) => {
                 (ControlErrorCode::Precondition, Vec::new())
             }
@@ -134,10 +160,13 @@ fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
         DirectoryError::NotOurs(_) => {
             vec!["choose a directory that is empty or does not exist".into()]
         }
-        DirectoryError::Elsewhere(path) => vec![format!(
-            "leave out --data-dir, or set it to {}",
-            path.display()
-        )],
+        DirectoryError::Elsewhere(path) => vec![
+            format!("leave out --data-dir, or set it to {}", path.display()),
+            format!(
+                "or delete the cluster in that directory: {}",
+                command(cluster, "down --wipe")
+            ),
+        ],
         DirectoryError::Damaged { .. } => {
             vec![format!(
                 "{} renames the corrupt file",
@@ -162,9 +191,7 @@ fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
         DirectoryError::Version { .. } => {
             vec!["use the version of chronik-dev that wrote it, or create another cluster".into()]
         }
-        DirectoryError::Io { .. } => {
-            vec!["use --data-dir to choose a directory that this user can write".into()]
-        }
+        DirectoryError::Io { .. } | DirectoryError::NoSpace { .. } => vec![OTHER_DIRECTORY.into()],
         DirectoryError::Seal { .. } => Vec::new(),
     }
 }
@@ -176,11 +203,8 @@ pub fn for_port(conflict: &PortConflict) -> Vec<String> {
             "or choose other ports: --port-base PORT (without it a new cluster finds free ports)",
         ),
         Some(cluster) => {
-            let wipe = command(cluster.as_str(), "down --wipe");
-            format!(
-                "a stored cluster keeps its ports; {wipe} deletes it and its data, so that it can \
-                 start on other ports"
-            )
+            let up = command(cluster.as_str(), "up --port-base PORT");
+            format!("or move the cluster with its data: {up}")
         }
     };
     vec![free_port(conflict), evade]
@@ -255,7 +279,6 @@ mod tests {
             stored.starts_with("chronik-dev down --cluster blue"),
             "{stored}"
         );
-        // A stored cluster rejects another base.
-        assert!(!stored.contains("--port-base"), "{stored}");
+        assert!(stored.ends_with("up --port-base PORT"), "{stored}");
     }
 }

@@ -4,7 +4,9 @@
 //! command are in its own file.
 
 use clap::{Args, Parser, Subcommand};
+use serde_json::json;
 
+use super::outcome::Outcome;
 use super::render::ColorChoice;
 use super::{
     bench, completions, consume, doctor, down, engine, env, faults, logs, ls, metrics, net, node,
@@ -20,7 +22,6 @@ use super::{
     after_help = "Example:\n  chronik-dev up --nodes 3",
     after_long_help = EXIT_CODES,
     propagate_version = true,
-    disable_help_subcommand = true,
 )]
 pub struct Arguments {
     #[command(flatten)]
@@ -75,7 +76,7 @@ pub enum Command {
     /// Kill nodes (SIGKILL)
     #[command(after_help = nodes::KILL.short, after_long_help = nodes::KILL.long)]
     Kill(nodes::KillArgs),
-    /// Stop nodes gracefully
+    /// Stop nodes gracefully; `down` stops a cluster
     #[command(after_help = nodes::STOP.short, after_long_help = nodes::STOP.long)]
     Stop(nodes::TimedArgs),
     /// Start nodes that are down
@@ -128,6 +129,9 @@ pub enum Command {
     Verify(verify::Args),
     /// Print a shell completion script
     Completions(completions::Args),
+    /// Print the version, as --version does
+    #[command(hide = true)]
+    Version,
     /// Run one node in the foreground
     Node(node::Args),
     /// Run the supervisor of a cluster (internal)
@@ -136,6 +140,11 @@ pub enum Command {
     /// Run a node of another engine (internal)
     #[command(hide = true)]
     ExecEngine { spec: std::path::PathBuf },
+}
+
+pub fn version() -> Outcome {
+    let version = env!("CARGO_PKG_VERSION");
+    Outcome::new(json!({ "version": version })).with_text(format!("chronik-dev {version}"))
 }
 
 pub const EXIT_CODES: &str = "\
@@ -171,7 +180,7 @@ mod tests {
         let mut root = Arguments::command();
         root.build();
         for command in root.get_subcommands_mut() {
-            if command.is_hide_set() {
+            if command.is_hide_set() || command.get_name() == "help" {
                 continue;
             }
             let short = command.render_help().to_string();

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use clap::builder::FalseyValueParser;
 
 use super::outcome::{Exit, Failure};
+use super::printer::Printer;
 use crate::model::{ClientListener, Engine, defaults};
 
 /// The name of the host in the containers of Docker and Podman.
@@ -27,7 +28,7 @@ pub struct ClientArgs {
     /// Also listen on the container bridge, or on this IPv4 address, without authentication
     #[arg(long, env = "CHRONIK_LISTEN_CONTAINERS", value_name = "ADDRESS", num_args = 0..=1, require_equals = true, default_missing_value = "bridge", value_parser = address, help_heading = "Clients")]
     listen_containers: Option<ContainerAddress>,
-    /// The host that Metadata names there [default: ADDRESS, or host.docker.internal]
+    /// The host that Metadata names there [default: ADDRESS, host.docker.internal, or for 0.0.0.0 localhost]
     #[arg(long, env = "CHRONIK_ADVERTISE", value_name = "HOST", requires = "listen_containers", value_parser = host, help_heading = "Clients")]
     advertise: Option<String>,
 }
@@ -45,18 +46,21 @@ enum ContainerAddress {
 }
 
 impl Timing {
-    /// The value for `--set`. Other engines keep their own timing.
-    pub fn setting(self, engine: &Engine) -> Option<&'static str> {
+    /// The value for `--set`. Another engine keeps its own timing, with a warning unless it is Kafka.
+    pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
+        if !engine.is_own() && engine.name() != "kafka" {
+            printer.warn(format!("--like has no effect on engine {}", engine.name()));
+        }
         engine.is_own().then_some(defaults::LIKE_KAFKA)
     }
 }
 
 fn address(text: &str) -> Result<ContainerAddress, &'static str> {
     match text.parse::<Ipv4Addr>() {
-        Ok(ip) if !ip.is_unspecified() => Ok(ContainerAddress::Given(ip)),
+        Ok(ip) => Ok(ContainerAddress::Given(ip)),
         _ if text == "bridge" => Ok(ContainerAddress::Bridge),
-        _ => Err("expected one IPv4 address of this machine, or bridge"),
+        _ => Err("expected an IPv4 address of this machine, 0.0.0.0, or bridge"),
     }
 }
 
@@ -73,7 +77,7 @@ fn host(text: &str) -> Result<String, &'static str> {
 /// The interface on which containers reach this machine, and its address. On other systems than
 /// Linux, containers run in a virtual machine that forwards to the loopback address.
 pub fn container_bridge() -> Option<(String, Ipv4Addr)> {
-    if !cfg!(target_os = "linux") {
+    if !crate::platform::HAS_CONTAINER_BRIDGE {
         return Some((String::from("loopback"), Ipv4Addr::LOCALHOST));
     }
     let mut bridges = nix::ifaddrs::getifaddrs()
@@ -86,6 +90,10 @@ impl ClientArgs {
     pub fn containers(&self) -> Result<Option<ClientListener>, Failure> {
         let mut listener = match self.listen_containers {
             None => return Ok(None),
+            Some(ContainerAddress::Given(Ipv4Addr::UNSPECIFIED)) => ClientListener {
+                host: String::from("localhost"),
+                ..ClientListener::on(Ipv4Addr::UNSPECIFIED)
+            },
             Some(ContainerAddress::Given(address)) => ClientListener::on(address),
             Some(ContainerAddress::Bridge) => {
                 let (_, address) = container_bridge().ok_or_else(no_bridge)?;

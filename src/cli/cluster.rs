@@ -66,6 +66,16 @@ impl Cluster {
         Ok(locate(&user_dirs(), &self.name)?)
     }
 
+    /// Whether no supervisor runs the cluster.
+    pub fn is_stopped(&self) -> bool {
+        find(&user_dirs(), &self.name).is_none_or(|directory| !directory.is_locked())
+    }
+
+    pub fn not_running(&self) -> Failure {
+        let message = format!("cluster {:?} is not running", self.name.as_str());
+        Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command("up -d"))
+    }
+
     /// The spec, for a command that works with our own node only.
     pub fn spec_of_own_engine(&self, command: &str) -> Result<ClusterSpec, Failure> {
         let spec = self.spec()?;

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::environment;
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
+use super::printer::Printer;
 use crate::model::Engine;
 use crate::model::engine::{BUILT_IN, EngineSource, ExternalEngine, HomeLookup, ProgramLookup};
 use crate::supervisor::exec_engine;
@@ -89,7 +90,11 @@ pub struct EnginePaths {
 
 impl EngineArgs {
     /// `None` without `--engine`.
-    pub fn installed(&self) -> Result<Option<Engine>, Failure> {
+    pub fn installed(&self, printer: &Printer) -> Result<Option<Engine>, Failure> {
+        let has_path = self.paths.engine_home.is_some() || self.paths.engine_bin.is_some();
+        if has_path && self.engine.is_none() {
+            printer.warn("--engine-home and --engine-bin have no effect without --engine");
+        }
         let name = self.engine.as_deref();
         name.map(|name| self.paths.installed(name)).transpose()
     }

@@ -45,7 +45,15 @@ enum Shell {
 }
 
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let variables = variables(&args.cluster.choose(printer).spec()?);
+    let cluster = args.cluster.choose(printer);
+    let variables = variables(&cluster.spec()?);
+    let stopped = (!args.unset && cluster.is_stopped()).then(|| {
+        let up = cluster.command("up -d");
+        format!(
+            "cluster {} is not running, so these addresses may reach another program; {up}",
+            cluster.name
+        )
+    });
     let shell = args
         .shell
         .unwrap_or_else(|| match environment::shell().as_deref() {
@@ -60,7 +68,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         .iter()
         .map(|(name, value)| json!({ "name": name, "value": value }))
         .collect();
-    Ok(Outcome::new(data).with_text(script(shell, &variables)))
+    Ok(Outcome::new(data)
+        .with_text(script(shell, &variables))
+        .with_warnings(stopped.into_iter().collect()))
 }
 
 /// Environment variables for clients. chronik-dev itself reads only `CHRONIK_CLUSTER` of them.

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use nix::unistd::{AccessFlags, access};
+
 use super::render::ColorChoice;
+use crate::supervisor::{UserDirs, ensure_private};
 
 /// The user's preference for colour; see <https://no-color.org> and
 /// <https://bixense.com/clicolors>.
@@ -24,11 +27,37 @@ pub fn dumb_terminal() -> bool {
     set("TERM").is_some_and(|value| value == "dumb")
 }
 
-/// Parent directory of this user's clusters: `XDG_DATA_HOME` or `~/.local/share`.
+/// Parent directory of this user's clusters: `XDG_DATA_HOME` or `~/.local/share`. Without a home
+/// that can be written, as in a container with an arbitrary user id, it is below [`temp_dir`].
 pub fn data_home() -> PathBuf {
-    absolute("XDG_DATA_HOME")
-        .or_else(|| absolute("HOME").map(|home| home.join(".local/share")))
-        .unwrap_or_else(temp_dir)
+    if let Some(chosen) = absolute("XDG_DATA_HOME") {
+        return chosen;
+    }
+    let home = absolute("HOME").map(|home| home.join(".local/share"));
+    if let Some(home) = home.as_ref().filter(|home| can_hold_clusters(home)) {
+        return home.clone();
+    }
+    // Earlier versions kept the clusters of a user without HOME there.
+    let earlier = temp_dir().join("chronik-dev");
+    if home.is_none() && earlier.join("clusters").exists() && ensure_private(&earlier).is_ok() {
+        return temp_dir();
+    }
+    let fallback = UserDirs::private_in(&temp_dir());
+    match ensure_private(&fallback) {
+        Ok(()) => fallback,
+        // It may belong to another user. The command fails, and names a directory to change.
+        Err(_unusable) => home.unwrap_or_else(|| PathBuf::from("/.local/share")),
+    }
+}
+
+fn can_hold_clusters(data_home: &Path) -> bool {
+    let own = data_home.join("chronik-dev");
+    let place = if own.exists() { &own } else { data_home };
+    // A sandbox may show the user's home read-only. Commands must still find the clusters in it.
+    let has_clusters =
+        std::fs::read_dir(own.join("clusters")).is_ok_and(|mut all| all.next().is_some());
+    has_clusters
+        || std::fs::create_dir_all(place).is_ok() && access(place, AccessFlags::W_OK).is_ok()
 }
 
 /// The per-user runtime directory `XDG_RUNTIME_DIR`, if it exists.
@@ -36,9 +65,12 @@ pub fn runtime_dir() -> Option<PathBuf> {
     absolute("XDG_RUNTIME_DIR").filter(|path| path.is_dir())
 }
 
-/// Parent directory of ephemeral clusters.
+/// Parent directory of ephemeral clusters. A relative `TMPDIR` is ignored, because a supervisor has
+/// another working directory.
 pub fn temp_dir() -> PathBuf {
-    std::env::temp_dir()
+    Some(std::env::temp_dir())
+        .filter(|path| path.is_absolute())
+        .unwrap_or_else(|| PathBuf::from("/tmp"))
 }
 
 /// Name of the login shell, such as `fish`.
@@ -63,6 +95,22 @@ fn absolute(key: &str) -> Option<PathBuf> {
     set(key)
         .map(PathBuf::from)
         .filter(|path| path.is_absolute())
+}
+
+/// The value of `CHRONIK_SET`, or an empty text.
+pub fn settings() -> String {
+    set("CHRONIK_SET").unwrap_or_default()
+}
+
+/// Makes a command ignore the variables that are empty, as CI templates often leave them.
+#[expect(clippy::disallowed_methods, reason = "this is the one file that reads")]
+pub fn without_empty_variables(command: clap::Command) -> clap::Command {
+    let is_empty = |name| std::env::var_os(name).is_some_and(|value| value.is_empty());
+    let command = command.mut_args(|arg| match arg.get_env() {
+        Some(name) if is_empty(name.to_owned()) => arg.env(None),
+        _ => arg,
+    });
+    command.mut_subcommands(without_empty_variables)
 }
 
 #[expect(clippy::disallowed_methods, reason = "this is the one file that reads")]

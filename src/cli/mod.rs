@@ -10,6 +10,7 @@ mod arguments;
 mod bench;
 mod client_options;
 mod cluster;
+mod cluster_options;
 mod completions;
 mod consume;
 mod doctor;
@@ -54,7 +55,7 @@ use arguments::{Arguments, Command};
 use outcome::{CommandResult, Exit};
 use printer::Printer;
 
-use crate::supervisor::NodeAction;
+use crate::supervisor::{NodeAction, run_as_init};
 
 pub fn main() -> ExitCode {
     let exit = catch_unwind(AssertUnwindSafe(execute)).unwrap_or(Exit::Bug.code());
@@ -63,7 +64,13 @@ pub fn main() -> ExitCode {
 
 fn execute() -> u8 {
     open_files::raise_limit();
-    let matches = Arguments::command().try_get_matches();
+    // If no child can be started, this process runs the command itself.
+    if std::process::id() == 1
+        && let Ok(code) = run_as_init()
+    {
+        return code;
+    }
+    let matches = environment::without_empty_variables(Arguments::command()).try_get_matches();
     let parsed = matches.and_then(|matches| {
         let name = matches.subcommand_name().unwrap_or_default().to_owned();
         Ok((Arguments::from_arg_matches(&matches)?, name))
@@ -111,6 +118,7 @@ fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Metrics(args) => metrics::run(printer, &args),
         Command::Verify(args) => verify::run(printer, &args),
         Command::Completions(args) => completions::run(printer, &args, &Arguments::command()),
+        Command::Version => Ok(arguments::version()),
         Command::Node(args) => node::run(printer, &args),
         Command::Supervise => supervise::run(printer),
     }

@@ -7,27 +7,30 @@ use std::process::ExitStatus;
 
 use nix::sys::signal::Signal;
 use serde_json::json;
-use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::client_options::Timing;
 use super::cluster::{Cluster, user_dirs};
-use super::engine::EngineArgs;
+use super::cluster_options::ClusterOptions;
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
 use super::printer::{Format, Printer};
 use super::render::progress::describe;
 use super::runtime::block_on;
 use super::verdict::{self, VerdictArgs};
 use super::{env, up};
-use crate::model::{ClusterSpec, Engine, Settings, defaults};
+use crate::model::{ClusterSpec, Engine, defaults};
+use crate::ports::PlanPolicy;
 use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
 use crate::scenarios::report::Conclusion;
 use crate::supervisor::{
-    ClusterEvent, ClusterHandle, ClusterName, ExitWatcher, LaunchRequest, ProcessGroup,
-    StdoutTarget, SupervisorProcess, send, send_to_group, sweep, user_command,
+    ClusterEvent, ClusterHandle, ClusterName, LaunchRequest, ProcessGroup, StdoutTarget,
+    SupervisorProcess, UserCommand, find, has_terminal, sweep,
 };
+
+/// Success, SIGINT and SIGTERM. The signals are the usual ways to end a service.
+const ORDINARY_EXITS: [i32; 3] = [0, 130, 143];
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -35,7 +38,8 @@ use crate::supervisor::{
     after_long_help = "\
 CMD gets BOOTSTRAP_SERVERS, KAFKA_BOOTSTRAP_SERVERS and the other variables that `env` prints.
 With --faults or an option of the verdict, its connections pass through relays, and the run ends
-with a verdict about it. A failed verdict is also written to report/report.html.
+with a verdict about it. A failed verdict is also written to report/report.html. After a failure,
+the nodes' logs stay in the temporary directory.
 
 Exit codes: that of CMD, or 128 + its signal. If that is 0:
   1    the verdict found an error
@@ -50,10 +54,6 @@ Examples:
   chronik-dev run --faults leader-kill --expect 'orders -> invoices' -- ./gradlew test"
 )]
 pub struct Args {
-    /// Number of nodes
-    #[arg(long, default_value_t = defaults::NODES, value_name = "N",
-          value_parser = clap::value_parser!(u16).range(1..=i64::from(defaults::MAX_NODES)))]
-    nodes: u16,
     /// Inject these faults in turn while CMD produces or consumes
     #[arg(long, value_name = "FAULT", value_delimiter = ',')]
     faults: Vec<ApplicationFault>,
@@ -61,12 +61,12 @@ pub struct Args {
     #[arg(long, value_name = "S", requires = "faults")]
     seed: Option<u64>,
     /// Make failovers as slow as those of another broker
-    #[arg(long, value_name = "BROKER")]
+    #[arg(long, env = "CHRONIK_LIKE", value_name = "BROKER")]
     like: Option<Timing>,
     #[command(flatten)]
     verdict: VerdictArgs,
     #[command(flatten)]
-    engine: EngineArgs,
+    options: ClusterOptions,
     /// Command and its arguments
     #[arg(last = true, required = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -75,40 +75,72 @@ pub struct Args {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
     drop(sweep(&user_dirs()));
-    let request = args.request()?;
+    let request = args.request(printer)?;
     block_on(async {
         let (mut launched, status) = up::ready(printer, up::start(&request).await?).await?;
         let cluster = Cluster {
             name: request.cluster,
         };
         let outcome = within_cluster(printer, args, &cluster, &mut launched).await;
+        if has_failed(&outcome) {
+            keep_logs(printer, &cluster);
+        }
         launched.stop().await?;
         let mut outcome = outcome?;
         outcome.data["formation_ms"] = json!(status.took_ms);
-        outcome.data["nodes"] = json!(args.nodes);
+        outcome.data["nodes"] = json!(status.nodes.len());
         Ok(outcome)
     })
 }
 
+fn has_failed(result: &CommandResult) -> bool {
+    result
+        .as_ref()
+        .is_ok_and(|outcome| !ORDINARY_EXITS.contains(&outcome.exit.code().into()))
+        || result
+            .as_ref()
+            .is_err_and(|failure| failure.exit != Exit::Interrupted)
+}
+
+/// Makes the nodes' logs outlast the cluster. Says where they are, and whether the disk is full.
+fn keep_logs(printer: &Printer, cluster: &Cluster) {
+    let Some(dir) = find(&user_dirs(), &cluster.name) else {
+        return;
+    };
+    if let Err(full) = dir.check_space(defaults::LOW_DISK_SPACE) {
+        printer.warn(format!("{full}; TMPDIR chooses another directory"));
+    }
+    match dir.keep_logs() {
+        Ok(()) => printer.warn(format!(
+            "the nodes' logs are kept in {}",
+            dir.path().display()
+        )),
+        Err(error) => printer.warn(format!("cannot keep the nodes' logs: {error}")),
+    }
+}
+
 impl Args {
-    fn request(&self) -> Result<LaunchRequest, Failure> {
-        let engine = self.engine.installed()?.unwrap_or_default();
-        self.check_faults(&engine)?;
-        let settings = Settings::parse(self.like.and_then(|it| it.setting(&engine)));
+    fn request(&self, printer: &Printer) -> Result<LaunchRequest, Failure> {
+        let engine = self.options.engine.installed(printer)?.unwrap_or_default();
+        let nodes = self.options.nodes.unwrap_or_else(|| engine.default_nodes());
+        self.check_faults(&engine, nodes)?;
+        let like = self.like.and_then(|it| it.setting(printer, &engine));
         Ok(LaunchRequest {
-            nodes: Some(self.nodes),
+            nodes: Some(nodes),
+            ports: self.options.ports(PlanPolicy::Random),
+            settings: self.options.settings(&engine, like)?,
+            timeout: engine.ready_within(),
             engine: Some(engine),
-            settings: settings.expect("the setting is valid"),
             client_links: !self.faults.is_empty() || self.verdict.are_given(),
             ..LaunchRequest::ephemeral(ClusterName::unique("run"))
         })
     }
 
-    fn check_faults(&self, engine: &Engine) -> Result<(), Failure> {
+    fn check_faults(&self, engine: &Engine, nodes: u16) -> Result<(), Failure> {
         let has = |fault| self.faults.contains(&fault);
         let cuts = has(ApplicationFault::NetworkPartition);
         let most = defaults::MAX_RELAYED_NODES;
-        if (cuts || has(ApplicationFault::Chaos)) && !(2..=most).contains(&self.nodes.into()) {
+        if (cuts || has(ApplicationFault::Chaos)) && !(2..=most).contains(&nodes.into()) {
             return Err(Failure::usage(format!(
                 "network-partition and chaos need 2 to {most} nodes"
             )));
@@ -170,8 +202,7 @@ fn exit_code(exit: ExitStatus) -> i32 {
 
 async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> CommandResult {
     let mut options = args.verdict.options();
-    // SIGINT and SIGTERM are the usual ways to end a service.
-    options.failed_with = Some(code).filter(|code| ![0, 130, 143].contains(code));
+    options.failed_with = Some(code).filter(|code| !ORDINARY_EXITS.contains(code));
     options.needs_faults = !args.faults.is_empty();
     let report = tokio::select! {
         report = verdict::check(cluster, &options) => report?,
@@ -244,7 +275,7 @@ impl Application<'_> {
         let failed = |source| Failure::system("cannot wait for the command", &source);
         let mut interrupts = signal(SignalKind::interrupt()).map_err(failed)?;
         let mut terminations = signal(SignalKind::terminate()).map_err(failed)?;
-        let (mut child, mut group) = self.spawn()?;
+        let mut child = self.spawn()?;
         loop {
             tokio::select! {
                 biased;
@@ -252,22 +283,21 @@ impl Application<'_> {
                 _ = interrupts.recv() => {
                     let is_second = self.ended.is_cancelled();
                     self.ended.cancel();
-                    if group.is_some() {
+                    if child.group == ProcessGroup::New {
                         let signal = if is_second { Signal::SIGKILL } else { Signal::SIGINT };
-                        send_to_group(&child, signal).map_err(failed)?;
+                        child.signal_all(signal).await.map_err(failed)?;
                     }
                 }
                 _ = terminations.recv() => {
                     self.ended.cancel();
-                    let forward = if group.is_some() { send_to_group } else { send };
-                    forward(&child, Signal::SIGTERM).map_err(failed)?;
+                    child.signal_all(Signal::SIGTERM).await.map_err(failed)?;
                 }
                 () = self.kill.notified(), if !self.ended.is_cancelled() => {
-                    send_to_group(&child, Signal::SIGKILL).map_err(failed)?;
+                    child.signal_all(Signal::SIGKILL).await.map_err(failed)?;
                     child.wait().await.map_err(failed)?;
                     self.handle.note_application_kill().await?;
                     self.printer.say(self.printer.event_line("the command was killed, and starts again"));
-                    (child, group) = self.spawn()?;
+                    child = self.spawn()?;
                 }
                 event = launched.next() => {
                     let Some(event) = event else {
@@ -280,7 +310,7 @@ impl Application<'_> {
         }
     }
 
-    fn spawn(&self) -> Result<(Child, Option<ExitWatcher>), Failure> {
+    fn spawn(&self) -> Result<UserCommand, Failure> {
         let words = &self.args.command;
         let failed =
             |source| Failure::system(format!("cannot run {}", words[0].display()), &source);
@@ -289,15 +319,12 @@ impl Application<'_> {
             Format::Json => StdoutTarget::Stderr,
         };
         let is_killed = self.args.faults.contains(&ApplicationFault::AppKill);
-        let group = if is_killed {
+        let group = if is_killed || !has_terminal() {
             ProcessGroup::New
         } else {
             ProcessGroup::Ours
         };
-        let child =
-            user_command(words, &env::variables(&self.spec), stdout, group).map_err(failed)?;
-        let watcher = is_killed.then(|| ExitWatcher::killing_group_of(&child));
-        Ok((child, watcher.transpose().map_err(failed)?))
+        UserCommand::spawn(words, &env::variables(&self.spec), stdout, group).map_err(failed)
     }
 
     fn show(&self, event: &ClusterEvent) {

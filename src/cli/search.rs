@@ -84,7 +84,7 @@ async fn ask(args: &Args, cluster: &Cluster) -> Result<Bytes, Failure> {
         Ok((200, body)) => Ok(body),
         Ok((status, body)) => {
             let failure = refused(args, cluster, (status, &body));
-            let target = Target::of(cluster.clone())?;
+            let target = Target::of(cluster.clone()).await?;
             target.suggest_topic(&args.topic, Err(failure)).await
         }
         Err(error) => Err(no_answer(cluster, &error.to_string())),
@@ -95,7 +95,17 @@ async fn ask(args: &Args, cluster: &Cluster) -> Result<Bytes, Failure> {
 /// answers. Ready nodes are preferred, because the results of an isolated node are incomplete.
 async fn find_node(cluster: &Cluster) -> Result<SocketAddr, Failure> {
     let (mut reasons, mut unready) = (Vec::new(), None);
-    for (search, metrics) in search_ports(cluster)? {
+    let ports = search_ports(cluster)?;
+    if cluster.is_stopped() {
+        return Err(cluster.not_running());
+    }
+    // Another program may have the port of a node that is down, and a paused node does not answer.
+    let nodes = cluster.connect().await?.nodes().await?.nodes;
+    for (node, (search, metrics)) in nodes.iter().zip(ports) {
+        if !node.state.can_answer() {
+            reasons.push(format!("{} is {}", node.name, node.state));
+            continue;
+        }
         match http::get(search, "/", ALIVE).await {
             Ok(_) if is_ready(metrics).await => return Ok(search),
             Ok(_) => unready = unready.or(Some(search)),

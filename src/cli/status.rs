@@ -11,6 +11,7 @@ use super::render::clock::timestamp;
 use super::render::progress::describe;
 use super::render::{self, tables};
 use super::runtime::block_on;
+use crate::model::defaults::LOW_DISK_SPACE;
 use crate::supervisor::{ClusterEvents, ClusterHandle, ClusterStatus};
 
 /// With `--watch`, the status is refreshed at each event, and at least this often.
@@ -49,6 +50,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         }
         let status = handle.status().await?;
         let mut outcome = Outcome::new(render::to_json(&status));
+        let full = handle.dir().check_space(LOW_DISK_SPACE).err();
+        outcome.warnings.extend(full.map(|full| full.to_string()));
         if args.exit_code {
             outcome.exit = exit(&status);
         }

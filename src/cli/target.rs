@@ -13,7 +13,7 @@ use super::render::similar;
 use crate::client::bootstrap::{self, BootstrapError};
 use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless};
 use crate::model::NodeId;
-use crate::supervisor::find;
+use crate::supervisor::{find, register_profiles};
 
 /// After this time without a leader, a partition is reported as unavailable. An election takes less
 /// than a second, so the partition will not get a leader by itself.
@@ -48,7 +48,7 @@ impl TargetArgs {
     /// Finds the addresses of the brokers. Does not connect to them.
     pub async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
         let Some(list) = &self.bootstrap else {
-            return Target::of(self.cluster.choose(printer));
+            return Target::of(self.cluster.choose(printer)).await;
         };
         let brokers = bootstrap::parse(list).await;
         Ok(Target {
@@ -64,8 +64,18 @@ impl TargetArgs {
 }
 
 impl Target {
-    pub fn of(cluster: Cluster) -> Result<Self, Failure> {
+    /// Fails if the cluster is not running, because another program may have its ports.
+    pub async fn of(cluster: Cluster) -> Result<Self, Failure> {
+        cluster.spec()?;
+        if cluster.is_stopped() {
+            return Err(cluster.not_running());
+        }
+        // A supervisor that is starting answers when it has stored the ports. One of an earlier version
+        // answers with an error.
+        let supervisor = cluster.connect().await?;
+        drop(supervisor.nodes().await);
         let spec = cluster.spec()?;
+        register_profiles(&spec, Some(&supervisor));
         let address = |node| SocketAddr::from(([127, 0, 0, 1], spec.advertised_port(node)));
         let data =
             find(&user_dirs(), &cluster.name).map(|directory| directory.node_data(NodeId(1)));
@@ -96,9 +106,7 @@ impl Target {
             return with_facts(failure, reasons);
         };
         if self.is_stopped() {
-            let message = format!("cluster {:?} is not running", cluster.name.as_str());
-            return Failure::new(Exit::NoCluster, "NOT_RUNNING", message)
-                .hint(self.command("up -d"));
+            return cluster.not_running();
         }
         let message = format!("no broker of cluster {:?} answers", cluster.name.as_str());
         let failure =
@@ -109,9 +117,7 @@ impl Target {
     /// Whether the target is a chronik-dev cluster whose supervisor is not running. If only the
     /// nodes are down, the cluster is not stopped.
     pub fn is_stopped(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| {
-            find(&user_dirs(), &cluster.name).is_none_or(|directory| !directory.is_locked())
-        })
+        self.cluster.as_ref().is_some_and(Cluster::is_stopped)
     }
 
     /// The command that makes the nodes answer again. Nodes that are down refuse connections and
@@ -139,6 +145,10 @@ impl Target {
             // Not retriable, so there is no hint besides the broker's message.
             Some(_) if !error.is_retriable() => ("REFUSED", None),
             Some(_) => ("REFUSED", Some(self.status_hint())),
+            None if matches!(error, CallError::Client(ClientError::Malformed { .. })) => {
+                let cap = "if the broker cannot parse this version, lower it in [max_versions] of its engine file";
+                ("NO_ANSWER", Some(cap.to_owned()))
+            }
             None => ("NO_ANSWER", Some(self.status_hint())),
         };
         let failure = Failure::new(Exit::Precondition, code, format!("cannot {doing}"))

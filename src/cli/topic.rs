@@ -10,12 +10,12 @@ use super::printer::Printer;
 use super::render::{Table, similar};
 use super::runtime::block_on;
 use super::target::{Target, TargetArgs};
-use crate::client::CallError;
 use crate::client::admin::{
     Admin, ClusterView, ConfigEntry, ConfigSource, NewTopic, OffsetSpec, PartitionView, TopicView,
 };
 use crate::client::bootstrap;
-use crate::model::NodeId;
+use crate::client::{CallError, ErrorCode};
+use crate::model::{NodeId, defaults};
 
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
@@ -34,6 +34,7 @@ enum Action {
     /// Create a topic
     Create(CreateArgs),
     /// List all topics
+    #[command(alias = "ls")]
     List(List),
     /// Show a topic's partitions, leaders, replicas and configuration
     #[command(
@@ -150,7 +151,14 @@ async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
         configs: args.config.clone(),
     };
     let doing = format!("create topic {:?}", args.name);
-    let id = admin.create_topic(topic).await;
+    let id = match admin.create_topic(topic.clone()).await {
+        Err(error) if !target.is_own_engine && lacks_defaults(&topic, &error) => {
+            admin
+                .create_topic(with_our_defaults(topic, &admin).await)
+                .await
+        }
+        created => created,
+    };
     let id = id.map_err(|error| target.refused(&doing, &error))?;
     if !target.is_own_engine {
         bootstrap::wait_for_topic(&target.brokers, &args.name).await;
@@ -159,6 +167,28 @@ async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
     let id = id.map(|id| id.to_string());
     let outcome = Outcome::new(json!({ "name": args.name, "id": id }));
     Ok(outcome.with_warnings(never_searched(args, &target).into_iter().collect()))
+}
+
+/// Whether a broker has rejected a number that was left out. According to KIP-464, it should have used its
+/// default.
+fn lacks_defaults(topic: &NewTopic, error: &CallError) -> bool {
+    match error.code() {
+        Some(ErrorCode::INVALID_PARTITIONS) => topic.partitions.is_none(),
+        Some(ErrorCode::INVALID_REPLICATION_FACTOR) => topic.replication_factor.is_none(),
+        _ => false,
+    }
+}
+
+async fn with_our_defaults(topic: NewTopic, admin: &Admin) -> NewTopic {
+    let view = admin.metadata(Some(&[])).await;
+    let brokers = view.map_or(1, |view| view.brokers.len());
+    NewTopic {
+        partitions: topic.partitions.or(Some(defaults::NUM_PARTITIONS)),
+        replication_factor: topic
+            .replication_factor
+            .or(Some(brokers.min(defaults::REPLICATION_FACTOR) as u16)),
+        ..topic
+    }
 }
 
 /// Warning for a searchable topic in a cluster without search.
@@ -402,4 +432,26 @@ fn described_text(topic: &TopicView, extents: &OffsetRanges, configs: &[ConfigEn
 fn ids(nodes: &[NodeId]) -> String {
     let nodes: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
     nodes.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_number_that_was_left_out_is_replaced_by_our_default() {
+        let rejected = |code| CallError::Broker {
+            addr: ([127, 0, 0, 1], 1).into(),
+            code: ErrorCode(code),
+            message: None,
+        };
+        let topic = NewTopic {
+            partitions: Some(5),
+            ..NewTopic::default()
+        };
+        assert_eq!(
+            [36, 37, 38].map(|code| lacks_defaults(&topic, &rejected(code))),
+            [false, false, true]
+        );
+    }
 }

@@ -1,8 +1,8 @@
-//! `up`: starts a cluster in the foreground or detached, or waits for one that already runs.
+//! `up`: starts a cluster in the foreground or detached, or starts the missing nodes of one that runs.
 
+mod attach;
 mod dry_run;
 
-use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,23 +11,23 @@ use clap::builder::FalseyValueParser;
 use tokio::sync::{broadcast, oneshot};
 use tokio::time::{Instant, sleep};
 
-use super::advice::command;
 use super::client_options::ClientArgs;
 use super::cluster::{ClusterNameArgs, user_dirs};
-use super::engine::EngineArgs;
+use super::cluster_options::ClusterOptions;
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
 use super::printer::{Format, Printer};
+use super::render;
 use super::render::progress::StartProgress;
-use super::render::{self, tables};
 use super::runtime::block_on;
 use super::ui;
-use crate::model::{Settings, defaults, parse_duration};
+use crate::model::parse_duration;
 use crate::ports::{PlanPolicy, SearchPortUse};
 use crate::supervisor::{
-    AwaitedNodes, ClusterEvent, ClusterHandle, ClusterState, ClusterStatus, ControlError,
-    ControlErrorCode, DataLocation, LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit,
-    SupervisorProcess, find, launch, locate, refuse_contradiction, supervise, sweep,
+    AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
+    LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit, SupervisorProcess, find, launch,
+    supervise, sweep,
 };
+use attach::attach;
 
 /// Polling interval while a stopping cluster still holds its lock.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -51,17 +51,13 @@ Exit codes:
 Examples:
   chronik-dev up --nodes 3
   chronik-dev up -d --cluster orders --set num.partitions=6
-  chronik-dev up --ephemeral --port-base 19092 --json"
+  chronik-dev up --ephemeral --port-base 12092 --json"
 )]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "each is a flag of the command line"
 )]
 pub struct Args {
-    /// Number of nodes [default: stored value, or 3]
-    #[arg(long, env = "CHRONIK_NODES", value_name = "N",
-          value_parser = clap::value_parser!(u16).range(1..=i64::from(defaults::MAX_NODES)))]
-    nodes: Option<u16>,
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Run in the background; return when the cluster is ready
@@ -74,27 +70,15 @@ pub struct Args {
     /// Store the cluster in this directory
     #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Kafka port of the first node [default: 9092, or higher if taken]
-    #[arg(long, env = "CHRONIK_PORT_BASE", value_name = "PORT")]
-    port_base: Option<NonZeroU16>,
     /// Disable search
     #[arg(long, env = "CHRONIK_NO_SEARCH", value_parser = FalseyValueParser::new())]
     no_search: bool,
     /// Nodes that must be ready
     #[arg(long, env = "CHRONIK_WAIT", value_enum, default_value_t = AwaitedNodes::All, value_name = "WHO")]
     wait: AwaitedNodes,
-    /// Time limit for becoming ready
-    #[arg(long, env = "CHRONIK_TIMEOUT", default_value = "60s", value_name = "TIME",
-          value_parser = parse_duration)]
-    timeout: Duration,
-    /// Set a broker default by its Kafka name; can be repeated
-    #[arg(
-        long,
-        env = "CHRONIK_SET",
-        value_name = "KEY=VALUE",
-        value_delimiter = ','
-    )]
-    set: Vec<String>,
+    /// Time limit for becoming ready [default: 60s, or that of the engine]
+    #[arg(long, env = "CHRONIK_TIMEOUT", value_name = "TIME", value_parser = parse_duration)]
+    timeout: Option<Duration>,
     /// Connect nodes directly, without the relays that `net` needs
     #[arg(long, env = "CHRONIK_DIRECT", value_parser = FalseyValueParser::new())]
     direct: bool,
@@ -109,16 +93,23 @@ pub struct Args {
     #[arg(long, env = "CHRONIK_UNTIL_STDIN_CLOSES", value_parser = FalseyValueParser::new(), conflicts_with_all = ["detach", "ui"])]
     until_stdin_closes: bool,
     #[command(flatten)]
-    clients: ClientArgs,
+    options: ClusterOptions,
     #[command(flatten)]
-    engine: EngineArgs,
+    clients: ClientArgs,
 }
 
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let request = args.request()?;
+    let request = args.request(printer)?;
     let cluster = args.cluster.named();
     if args.dry_run {
         return dry_run::plan(&request);
+    }
+    if request
+        .containers
+        .as_ref()
+        .is_some_and(|listener| listener.address.is_unspecified())
+    {
+        printer.warn("warning: --listen-containers=0.0.0.0 opens ports on all addresses, without authentication");
     }
     if args.ui {
         ui::need_terminal(printer, &cluster)?;
@@ -170,23 +161,28 @@ async fn until_gone(request: &LaunchRequest) -> Result<(), Failure> {
 }
 
 impl Args {
-    fn request(&self) -> Result<LaunchRequest, Failure> {
-        let engine = self.engine.installed()?;
+    fn request(&self, printer: &Printer) -> Result<LaunchRequest, Failure> {
+        let engine = self.options.engine.installed(printer)?;
         let stored = || Some(self.cluster.named().spec().ok()?.engine);
         let running = engine.clone().or_else(stored).unwrap_or_default();
-        let like = self.clients.like.and_then(|it| it.setting(&running));
-        let settings =
-            Settings::parse_for(&running, self.set.iter().map(String::as_str).chain(like));
+        let like = self
+            .clients
+            .like
+            .and_then(|it| it.setting(printer, &running));
+        // The test libraries start such clusters, and leave the well-known ports to the user's own.
+        let is_for_test = self.ephemeral && self.until_stdin_closes;
         Ok(LaunchRequest {
             client_links: self.clients.client_links,
             containers: self.clients.containers()?,
             engine,
             cluster: self.cluster.named().name,
-            nodes: self.nodes,
+            nodes: self.options.nodes,
             home: self.home()?,
-            ports: self
-                .port_base
-                .map_or(PlanPolicy::Default, |base| PlanPolicy::Asked(base.get())),
+            ports: self.options.ports(if is_for_test {
+                PlanPolicy::Random
+            } else {
+                PlanPolicy::Default
+            }),
             search: if self.no_search {
                 SearchPortUse::Off
             } else {
@@ -197,16 +193,9 @@ impl Args {
             } else {
                 LinkMode::Relayed
             },
-            settings: settings.map_err(|error| {
-                let example = running
-                    .is_own()
-                    .then_some("for example: chronik-dev up --set num.partitions=6");
-                example
-                    .into_iter()
-                    .fold(Failure::usage(format!("--set: {error}")), Failure::hint)
-            })?,
+            settings: self.options.settings(&running, like)?,
             wait: self.wait,
-            timeout: self.timeout,
+            timeout: self.timeout.unwrap_or_else(|| running.ready_within()),
         })
     }
 
@@ -285,13 +274,18 @@ fn print_ready(printer: &Printer, status: &ClusterStatus) -> Result<(), Failure>
     }
 }
 
-/// Scripts read this line: its format is a stable interface.
+/// Scripts read this line: its format is a stable interface. It counts the nodes that are ready, and
+/// begins with STARTED if they are no majority, which `--wait none` allows.
 fn ready_line(status: &ClusterStatus) -> String {
+    let has_majority = status.ready_nodes() * 2 > status.nodes.len();
+    // Another engine may have a leader that it does not show.
+    let no_leader = status.engine.as_ref().map_or("none", |_| "unknown");
     format!(
-        "READY cluster={} nodes={} leader={} took={:.2}s bootstrap={}",
+        "{} cluster={} nodes={} leader={} took={:.2}s bootstrap={}",
+        if has_majority { "READY" } else { "STARTED" },
         status.cluster,
-        status.nodes.len(),
-        status.leader.as_deref().unwrap_or("none"),
+        status.ready_nodes(),
+        status.leader.as_deref().unwrap_or(no_leader),
         status.took_ms.unwrap_or(0.0) / 1e3,
         status.bootstrap
     )
@@ -321,8 +315,7 @@ pub async fn detach(launched: SupervisorProcess) -> Result<(), Failure> {
 /// Launches a supervisor in its own process.
 pub async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure> {
     let log = user_dirs().open_supervisor_log(&request.cluster);
-    let log = log
-        .map_err(|error| Failure::from(ControlError::of(ControlErrorCode::Precondition, &error)))?;
+    let log = log.map_err(|error| ControlError::unusable_directory(&error))?;
     let spawner = Spawner::own()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
     let launched = launch(&spawner, request, log).await;
@@ -358,86 +351,6 @@ pub async fn ready(
     }
 }
 
-/// Waits until a running cluster is ready, and prints the READY line.
-async fn attach(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
-    let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;
-    refuse_contradiction(&user_dirs(), request)
-        .map_err(|error| error.with_advice(&request.cluster))?;
-    printer.say(format!("cluster {} is already running", request.cluster));
-    let status = handle.wait_ready(request.timeout).await?;
-    // `wait_ready` does not wait for nodes that are down. Without a majority of ready nodes, the
-    // cluster cannot be used, so this is an error.
-    if args.wait != AwaitedNodes::None && !args.ui && status.ready_nodes() * 2 <= status.nodes.len()
-    {
-        return Err(mostly_down(&status));
-    }
-    let mut outcome = reached(&status);
-    if status.state == ClusterState::Degraded {
-        let down = status.nodes.iter().filter(|node| !node.is_ready());
-        outcome.warnings.extend(down.map(|node| {
-            let hint = command(&status.cluster, &format!("start {}", node.id.0));
-            format!("{}: {}; {hint}", node.name, tables::node_state(node).1)
-        }));
-    }
-    outcome.warnings.extend(unmet(request, &status));
-    Ok(outcome)
-}
-
-/// Returns a warning if the running cluster does not use the requested settings or direct links.
-/// The warning contains the commands that restart the cluster with them.
-fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
-    let stored =
-        locate(&user_dirs(), &request.cluster).map(|spec| (spec.settings, spec.client_links));
-    let (stored, client_links) = stored.unwrap_or_default();
-    let missing = |(key, value): &(&str, &str)| !stored.iter().any(|held| held == (key, value));
-    let sets = request.settings.iter().filter(missing);
-    let mut words: Vec<String> = sets
-        .map(|(key, value)| format!("--set {key}={value}"))
-        .collect();
-    let flags = [
-        (
-            "--direct",
-            request.links == LinkMode::Direct && !status.direct,
-        ),
-        (
-            "--client-links",
-            request.client_links && client_links.is_none(),
-        ),
-        (
-            "--listen-containers",
-            request.containers.is_some() && status.container_bootstrap.is_none(),
-        ),
-    ];
-    words.extend(
-        flags
-            .iter()
-            .filter(|(_, unmet)| *unmet)
-            .map(|(flag, _)| flag.to_string()),
-    );
-    let words = words.join(" ");
-    (!words.is_empty()).then(|| {
-        let down = command(&status.cluster, "down");
-        let up = command(&status.cluster, &format!("up -d {words}"));
-        format!("{words} does not apply to a running cluster; {down}, then {up}")
-    })
-}
-
-fn mostly_down(status: &ClusterStatus) -> Failure {
-    let message = format!(
-        "cluster {} is running, but only {} of its {} nodes are ready",
-        status.cluster,
-        status.ready_nodes(),
-        status.nodes.len()
-    );
-    let down = status.nodes.iter().filter(|node| !node.is_ready());
-    let error = ControlError::new(ControlErrorCode::NotReady, message);
-    let error = down.fold(error, |error, node| {
-        error.fact(format!("{}: {}", node.name, tables::node_state(node).1))
-    });
-    let error = error.hint(command(&status.cluster, "start all"));
-    Failure::from(error.hint(command(&status.cluster, "status")))
-}
-
 /// The outcome for a cluster that is ready, with the READY line.
 pub fn reached(status: &ClusterStatus) -> Outcome {
     Outcome::new(render::to_json(status)).with_text(ready_line(status))
@@ -447,6 +360,7 @@ pub fn reached(status: &ClusterStatus) -> Outcome {
 mod tests {
     use super::*;
     use crate::model::ClusterId;
+    use crate::supervisor::ClusterState;
 
     #[test]
     fn the_ready_line_is_stable() {
@@ -471,7 +385,7 @@ mod tests {
         };
         assert_eq!(
             ready_line(&status),
-            "READY cluster=dev nodes=0 leader=node-1 took=0.21s \
+            "STARTED cluster=dev nodes=0 leader=node-1 took=0.21s \
              bootstrap=127.0.0.1:9092,127.0.0.1:9192"
         );
     }

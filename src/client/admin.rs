@@ -80,7 +80,7 @@ pub struct Admin {
 impl Admin {
     /// Connects to `addr`. `timeout` applies to connecting and then to each call.
     pub async fn connect(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
-        let connection = Connection::connect(addr, timeout).await?;
+        let connection = Connection::open(addr, timeout).await?;
         Ok(Self {
             connection,
             timeout,

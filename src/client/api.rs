@@ -1,7 +1,7 @@
 //! Maps each request type to its response type.
 //!
-//! The table at the end has one row for each API that this client uses. Apache Kafka 4 and the
-//! common compatible brokers support the versions in it.
+//! The table at the end has one row for each API that this client uses, with the highest version that
+//! it sends. A connection chooses a lower one for a broker that offers less.
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest,
@@ -25,8 +25,9 @@ pub trait Api: Sized + Into<RequestKind> {
     const KEY: ApiKey;
     const VERSION: i16;
     type Answer;
-    fn version(&self) -> i16 {
-        Self::VERSION
+    /// The version to send to a broker whose highest one is `highest`.
+    fn version(&self, highest: i16) -> i16 {
+        Self::VERSION.min(highest)
     }
     /// Extracts the response; `None` if it belongs to another API.
     fn answer(kind: ResponseKind) -> Option<Self::Answer>;
@@ -97,8 +98,13 @@ impl<R: Api> Api for InVersion<R> {
     const VERSION: i16 = R::VERSION;
     type Answer = R::Answer;
 
-    fn version(&self) -> i16 {
-        self.version
+    /// A version above that of the table is never lowered, because it belongs to another protocol.
+    fn version(&self, highest: i16) -> i16 {
+        if self.version > R::VERSION {
+            self.version
+        } else {
+            self.version.min(highest)
+        }
     }
 
     fn answer(kind: ResponseKind) -> Option<R::Answer> {

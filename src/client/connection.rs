@@ -8,6 +8,7 @@
 //! connection, and every pending request then fails with that error. The connection never retries
 //! and never reconnects.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -17,15 +18,17 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use kafka_protocol::messages::ApiVersionsRequest;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::api::Api;
+use super::api::{Api, InVersion};
 use super::error::ClientError;
+use super::profiles::BrokerProfile;
 use crate::model::defaults::MAX_FRAME_BYTES;
 use crate::protocol::frame;
 
@@ -59,11 +62,14 @@ pub struct Connection {
     addr: SocketAddr,
     queue: mpsc::Sender<Outgoing>,
     correlation: AtomicI32,
+    /// By API key: the highest version that the broker supports. Without an entry, any may be tried.
+    highest: BTreeMap<i16, i16>,
     end: CloseReason,
     _task: JoinSet<()>,
 }
 
 impl Connection {
+    /// Connects without sending a request. Requests get the highest versions of this client.
     pub async fn connect(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let connecting = async {
             let stream = TcpStream::connect(addr).await;
@@ -73,13 +79,45 @@ impl Connection {
         Ok(Self::over(addr, within(addr, timeout, connecting).await?))
     }
 
-    /// Connects and sends an ApiVersions request, as every Kafka client does. A node accepts only
-    /// small requests until it has received a valid one.
+    /// Connects and negotiates the API versions (KIP-35), as every Kafka client does. A node accepts
+    /// only small requests until it has received a valid one.
+    ///
+    /// A broker that fails the check of its [`BrokerProfile`] counts as one that refuses connections.
     pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
-        let connection = Self::connect(addr, timeout).await?;
-        // The supported versions are ignored; the request only checks that the broker answers.
-        connection.call(greeting(), timeout).await?;
+        let (mut connection, profile) =
+            (Self::connect(addr, timeout).await?, BrokerProfile::of(addr));
+        connection.highest = profile.max_versions;
+        for offered in connection.offered_versions(timeout).await? {
+            let highest = connection
+                .highest
+                .entry(offered.api_key)
+                .or_insert(i16::MAX);
+            *highest = offered.max_version.min(*highest);
+        }
+        if let Some(is_expected) = profile.identity {
+            let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+            let id = connection.call(request, timeout).await?.cluster_id;
+            if !is_expected(id.map(|id| id.to_string())).await {
+                let other = std::io::Error::other("a broker of another cluster has this port");
+                return Err(ClientError::refused(addr, other));
+            }
+        }
         Ok(connection)
+    }
+
+    async fn offered_versions(&self, timeout: Duration) -> Result<Vec<ApiVersion>, ClientError> {
+        match self.call(greeting(), timeout).await {
+            Ok(response) if response.error_code == 0 => Ok(response.api_keys),
+            // An older broker rejects the request with a response in version 0 (KIP-511).
+            Ok(_) | Err(ClientError::Malformed { .. }) if self.ended().is_none() => {
+                let (version, request) = (0, ApiVersionsRequest::default());
+                Ok(self
+                    .call(InVersion { version, request }, timeout)
+                    .await?
+                    .api_keys)
+            }
+            response => Ok(response?.api_keys),
+        }
     }
 
     fn over(addr: SocketAddr, stream: TcpStream) -> Self {
@@ -91,6 +129,7 @@ impl Connection {
             addr,
             queue,
             correlation: AtomicI32::new(0),
+            highest: BTreeMap::new(),
             end,
             _task: task,
         }
@@ -143,9 +182,16 @@ impl Connection {
 
     fn prepare<R: Api>(&self, request: R) -> Result<(Outgoing, PendingResponse<R>), ClientError> {
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
-        let (version, request) = (request.version(), request.into());
+        let highest = self.highest.get(&(R::KEY as i16)).copied();
+        let (version, request) = (request.version(highest.unwrap_or(i16::MAX)), request.into());
         let frame = frame::encode_request(R::KEY, version, correlation, CLIENT_ID, &request);
-        let frame = frame.map_err(|error| ClientError::unsendable(with_cause(&error)))?;
+        let frame = frame.map_err(|error| {
+            ClientError::unsendable(format_args!(
+                "{:?} v{version}: {}",
+                R::KEY,
+                with_cause(&error)
+            ))
+        })?;
         let (answer, answered) = oneshot::channel();
         let waiter = Waiter {
             correlation,
@@ -210,8 +256,14 @@ impl<R: Api> PendingResponse<R> {
     }
 
     fn decode(&self, frame: Bytes) -> Result<R::Answer, ClientError> {
-        let (_correlation, kind) = frame::decode_response(R::KEY, self.version, frame)
-            .map_err(|error| ClientError::malformed(self.addr, with_cause(&error)))?;
+        let version = self.version;
+        let (_correlation, kind) =
+            frame::decode_response(R::KEY, version, frame).map_err(|error| {
+                ClientError::malformed(
+                    self.addr,
+                    format_args!("{:?} v{version}: {}", R::KEY, with_cause(&error)),
+                )
+            })?;
         R::answer(kind)
             .ok_or_else(|| ClientError::malformed(self.addr, "the response belongs to another API"))
     }

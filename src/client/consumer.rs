@@ -466,7 +466,7 @@ async fn fetch_from(
 ) -> Result<(Connection, Vec<FetchedPartition>), CallError> {
     let connection = match idle {
         Some(connection) => connection,
-        None => Connection::connect(addr, TIMEOUT).await?,
+        None => Connection::open(addr, TIMEOUT).await?,
     };
     let fetched = fetch(&connection, topic, positions).await?;
     Ok((connection, fetched))

@@ -71,6 +71,8 @@ impl ErrorCode {
     /// The topic or partition does not exist, or this broker does not know it yet.
     pub const UNKNOWN_TOPIC: Self = Self(3);
     pub const TOPIC_EXISTS: Self = Self(36);
+    pub const INVALID_PARTITIONS: Self = Self(37);
+    pub const INVALID_REPLICATION_FACTOR: Self = Self(38);
     /// The batch is larger than the topic's `max.message.bytes`.
     pub const MESSAGE_TOO_LARGE: Self = Self(10);
     /// The batch is larger than a segment.

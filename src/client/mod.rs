@@ -17,6 +17,7 @@ pub mod group;
 pub mod http;
 pub mod partitioner;
 pub mod producer;
+pub mod profiles;
 pub mod status;
 pub mod transactions;
 

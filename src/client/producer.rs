@@ -31,7 +31,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 
-use super::admin::{self, ClusterView, ProducerIdentity, TopicView};
+use super::admin::{ClusterView, ProducerIdentity, TopicView};
+use super::bootstrap::{self, BootstrapError};
 use super::error::{CallError, ClientError, ErrorCode};
 use crate::model::NodeId;
 use brokers::Brokers;
@@ -396,9 +397,20 @@ async fn ask(
     settings: &ProducerSettings,
     brokers: &mut Brokers,
 ) -> Result<(ClusterView, Option<ProducerIdentity>), OpenError> {
-    let addr = brokers.next_to_ask(Instant::now());
     let timeout = settings.attempt_timeout;
-    let view = admin::metadata(addr, Some(&[&settings.topic]), timeout).await;
+    // A paused broker accepts the connection, and would use up the time.
+    let admin = match bootstrap::any(&brokers.in_turn(), timeout).await {
+        Ok((admin, _)) => admin,
+        Err(BootstrapError::Unreachable(errors)) => {
+            let errors = errors.into_iter().map(OpenError::Unreachable);
+            return Err(errors
+                .max_by_key(OpenError::closeness)
+                .unwrap_or(OpenError::NoBootstrap));
+        }
+        Err(_empty) => return Err(OpenError::NoBootstrap),
+    };
+    let addr = admin.addr();
+    let view = admin.metadata(Some(&[&settings.topic])).await;
     let view = view.map_err(OpenError::Unreachable)?;
     if view.controller.is_none() {
         return Err(cut_off(addr));

@@ -36,6 +36,8 @@ pub enum Bug {
     PlainBatchStoredTwice,
     /// A new leader returns no records to fetches that wait for more than one byte.
     ConsumersStarve,
+    /// Followers return no records to consumers.
+    FollowersServeNothing,
     /// The group coordinators of a restarted node never finish loading.
     CoordinatorStaysDead,
     /// A restarted node gives no producer id to a new producer.

@@ -15,6 +15,9 @@ pub const PORT_STRIDE: u16 = 100;
 pub const PORT_MOVE: u16 = 10;
 /// All ports of a cluster are below this, because Linux assigns ephemeral ports from 32768 on.
 pub const PORT_CEILING: u16 = 32_000;
+/// A listener on all addresses is this far above the Kafka port of its node: 19092 is a common port of
+/// the external listener in compose files.
+pub const WILDCARD_PORT_OFFSET: u16 = 10_000;
 /// With more nodes than this, `up` starts none of the N(N-1) relays that inject network faults, and
 /// prints a notice.
 pub const MAX_RELAYED_NODES: usize = 16;
@@ -38,6 +41,8 @@ pub const WAL_BYTES: u64 = 16 << 20;
 /// The first write-ahead log file is smaller, because zero-filling a large one would delay the
 /// start of a cluster.
 pub const FIRST_WAL_BYTES: u64 = 4 << 20;
+/// Below this many free bytes a leader rejects new records. Followers accept them from leaders.
+pub const LOW_DISK_SPACE: u64 = 64 << 20;
 /// Kafka's `message.max.bytes`: 1 MiB plus the batch's overhead.
 pub const MESSAGE_MAX_BYTES: usize = 1_048_588;
 /// Kafka's `producer.id.expiration.ms`. Without it, the state of each producer that ever wrote to a
@@ -120,6 +125,13 @@ pub const ORPHAN_RETRY_PAUSE: Duration = Duration::from_millis(5);
 pub const PROGRESS_WITHIN: Duration = Duration::from_secs(10);
 /// Each time limit that an engine file does not set: the default request timeout of Kafka's clients.
 pub const ENGINE_LIMIT: Duration = Duration::from_secs(30);
+/// Default of `[limits] request`. On two busy cores, Apache Kafka answered one in fourteen requests within
+/// the 300 ms that suit our own nodes.
+pub const ENGINE_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// A scenario adapts its timeouts and limits to the round trip time of an existing cluster, within this
+/// range. Below it the plain limits are enough. Above it the cluster counts as too slow.
+pub const ADAPTED_ROUND_TRIPS: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(20)..=Duration::from_secs(1);
 /// Time limit of a command of `--fault-commands`. Kubernetes gives a pod 30 s to stop.
 pub const FAULT_COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 /// Acked records in each phase of a scenario: twice what a verdict needs.
@@ -139,10 +151,11 @@ pub const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// Duration of `scenario chaos` without `--for`: about eight rounds of faults.
 pub const CHAOS_LASTS: Duration = Duration::from_secs(30);
 
+/// Interval at which a supervisor checks that its directory and its control socket still exist. A
+/// command waits two seconds for the socket.
+pub const CHECK_FILES_EVERY: Duration = Duration::from_millis(500);
 /// Default of `up --timeout`.
 pub const READY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Time from a node's SIGTERM to its SIGKILL. A killed node may leave a torn log tail, which
 /// recovery repairs. That is better than an `up` that hangs on Ctrl-C.
 pub const STOP_GRACE: Duration = Duration::from_secs(5);
-/// The longest path of a Unix socket on Linux.
-pub const MAX_SOCKET_PATH: usize = 107;

@@ -131,6 +131,13 @@ impl Settings {
         Ok(())
     }
 
+    /// The values of these settings that `other` does not have.
+    pub fn missing_in(&self, other: &Self) -> impl Iterator<Item = (&str, &str)> {
+        let is_missing =
+            |(key, value): &(&str, &str)| other.0.get(*key).is_none_or(|set| set != value);
+        self.iter().filter(is_missing)
+    }
+
     /// The values that were set, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0

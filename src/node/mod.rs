@@ -13,10 +13,10 @@ mod http;
 mod identity;
 mod leadership;
 mod link;
+mod logging;
 mod metadata;
 mod partition;
 mod planted_bugs;
-mod priority;
 mod raft;
 mod report;
 mod requests;
@@ -27,9 +27,6 @@ mod storage;
 mod transactions;
 
 use std::time::{SystemTime, UNIX_EPOCH};
-
-use tracing_appender::non_blocking::WorkerGuard;
-use tracing_subscriber::EnvFilter;
 
 use crate::model::{NodeExit, NodeReport, NodeSpec};
 
@@ -45,7 +42,7 @@ pub fn run(spec: &NodeSpec) -> NodeExit {
     if let Err(error) = shutdown::bind_to_parent(spec.parent_pid) {
         return fatal(&start::FatalError::precondition(error));
     }
-    let _log = start_logging();
+    let _log = logging::start();
     let runtime = match runtime(spec) {
         Ok(runtime) => runtime,
         Err(error) => return fatal(&start::FatalError::precondition(error.to_string())),
@@ -91,43 +88,4 @@ fn fatal(failure: &start::FatalError) -> NodeExit {
         hint: failure.hint.clone(),
     });
     failure.exit
-}
-
-/// Logs to stderr, which the parent redirects to the node's log file. A separate thread writes the
-/// lines, because a slow disk must not delay the answers to pings. Dropping the guard flushes the
-/// log.
-fn start_logging() -> WorkerGuard {
-    let (writer, guard) = tracing_appender::non_blocking(std::io::stderr());
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(log_filter())
-        .with_ansi(false)
-        .with_target(false)
-        .with_writer(writer);
-    // A second node in the same process (in tests) uses the first one's logger.
-    drop(log.try_init());
-    guard
-}
-
-/// Hides the errors that openraft logs when a Raft core that has already stopped is called. Every
-/// node that stops under load causes some. A core that fails logs its own error.
-fn log_filter() -> EnvFilter {
-    EnvFilter::new("info,openraft=error,openraft::raft::raft_inner=off")
-}
-
-#[cfg(test)]
-mod tests {
-    use tracing::{Level, enabled};
-
-    use super::log_filter;
-
-    #[test]
-    fn a_stopped_raft_core_is_no_error_and_a_failed_one_is() {
-        let log = tracing_subscriber::fmt().with_env_filter(log_filter());
-        tracing::subscriber::with_default(log.finish(), || {
-            assert!(!enabled!(target: "openraft::raft::raft_inner", Level::ERROR));
-            assert!(enabled!(target: "openraft::core::raft_core", Level::ERROR));
-            assert!(!enabled!(target: "openraft::core::raft_core", Level::WARN));
-            assert!(enabled!(target: "chronik_dev::node", Level::INFO));
-        });
-    }
 }

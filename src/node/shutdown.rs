@@ -1,16 +1,13 @@
 //! What stops a node: a signal, the end of its stdin, or the exit of its parent.
 
-use nix::sys::signal::Signal;
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Binds this process to its parent. On Linux the kernel kills this process when the parent exits,
-/// even if this process is paused. Returns an error if the parent named in the spec has already
-/// exited.
+/// Makes this process die with its parent, where the kernel offers that. Returns an error if the
+/// parent named in the spec has already exited.
 pub fn bind_to_parent(parent: Option<u32>) -> Result<(), String> {
     let Some(parent) = parent else { return Ok(()) };
-    #[cfg(target_os = "linux")]
-    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)
+    crate::platform::die_with_parent()
         .map_err(|error| format!("cannot bind this process to its parent: {error}"))?;
     let now = nix::unistd::getppid().as_raw();
     if u32::try_from(now) == Ok(parent) {

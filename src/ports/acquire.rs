@@ -70,8 +70,12 @@ fn first_free(
     let mut last: Option<PortTaken> = None;
     let mut tried = 0;
     for base in bases {
+        let plan = plan(nodes, base, layout)?;
+        if layout.has_avoided_port(&plan) {
+            continue;
+        }
         tried += 1;
-        match lease(locks, plan(nodes, base, layout)?) {
+        match lease(locks, plan) {
             Ok(lease) => return Ok((lease, base)),
             // Every plan contains the fixed ports.
             Err(LeaseError::Taken(taken)) if layout.fixed(taken.service).is_none() => {
@@ -80,8 +84,12 @@ fn first_free(
             Err(other) => return Err(other),
         }
     }
-    let last = last.expect("every policy names at least one base");
-    Err(LeaseError::Exhausted { tried, last })
+    Err(
+        last.map_or(LeaseError::AllStored, |last| LeaseError::Exhausted {
+            tried,
+            last,
+        }),
+    )
 }
 
 /// Returns the port that `portpicker` suggests, or a random port if the suggestion is missing or

@@ -9,7 +9,9 @@ use super::holder::{PortHolder, holder_of};
 use super::locks::{LockAttempt, LockError, PortLock, PortLocks};
 use super::loopback::{BindError, Family, families, families_of, probe, reserve, reserve_address};
 use super::plan::PlanError;
+use crate::model::defaults::WILDCARD_PORT_OFFSET;
 use crate::model::{NodeId, PortPlan, Service};
+use crate::platform::HOLDS_PORTS;
 
 /// A port of the plan that another process uses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,6 +43,8 @@ pub enum LeaseError {
         #[source]
         last: PortTaken,
     },
+    #[error("every port range overlaps that of a stopped cluster")]
+    AllStored,
     #[error(transparent)]
     Locks(#[from] LockError),
     /// The system rejects sockets for a reason that affects every plan, for example too many open
@@ -71,34 +75,27 @@ impl PortLease {
     }
 
     /// Reserves a port for a relay in front of each node. It has the number of the node's Kafka port,
-    /// except on 127.0.0.1, where the kernel chooses one.
+    /// except on 127.0.0.1, where the kernel chooses one, and on 0.0.0.0, which includes the node's own
+    /// address.
     pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
         let ports = self.plan.0.iter().map(|node| {
-            let wanted = if ip == Ipv4Addr::LOCALHOST {
-                0
-            } else {
-                node.kafka
+            let wanted = match ip {
+                Ipv4Addr::LOCALHOST => 0,
+                Ipv4Addr::UNSPECIFIED => node.kafka + WILDCARD_PORT_OFFSET,
+                _ => node.kafka,
             };
             let (socket, port) = reserve_address(ip, wanted)?;
-            self.relays.push(socket);
+            self.relays.extend(HOLDS_PORTS.then_some(socket));
             Ok(port)
         });
         ports.collect()
     }
 
     /// Lets another engine bind the ports. Java and most other servers set SO_REUSEADDR but not
-    /// SO_REUSEPORT, so their bind succeeds only if the reservation has SO_REUSEADDR, too. That is
-    /// enough on Linux only; elsewhere the sockets are closed, and the locks remain.
-    pub fn allow_reuse(&mut self) -> io::Result<()> {
-        for port in &mut self.reserved {
-            if !cfg!(target_os = "linux") {
-                port.sockets.clear();
-            }
-            for socket in &port.sockets {
-                socket.set_reuse_address(true)?;
-            }
-        }
-        Ok(())
+    /// SO_REUSEPORT, so their bind succeeds only if the reservation has SO_REUSEADDR, too.
+    pub fn allow_reuse(&self) -> io::Result<()> {
+        let mut sockets = self.reserved.iter().flat_map(|port| &port.sockets);
+        sockets.try_for_each(|socket| socket.set_reuse_address(true))
     }
 }
 
@@ -175,6 +172,7 @@ fn reserve_port(
     }
     let sockets: io::Result<Vec<Socket>> = families
         .iter()
+        .filter(|_| HOLDS_PORTS)
         .map(|family| reserve(port, *family))
         .collect();
     Ok(ReservedPort {

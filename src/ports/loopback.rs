@@ -11,6 +11,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::model::Service;
+use crate::platform::HOLDS_PORTS;
 
 /// Maximum number of connections that wait in the kernel until the node accepts them.
 const BACKLOG: i32 = 1024;
@@ -32,6 +33,13 @@ impl Family {
             Self::V6 => IpAddr::V6(Ipv6Addr::LOCALHOST),
         };
         SocketAddr::new(ip, port)
+    }
+
+    fn wildcard(self, port: u16) -> SocketAddr {
+        match self {
+            Self::V4 => (Ipv4Addr::UNSPECIFIED, port).into(),
+            Self::V6 => (Ipv6Addr::UNSPECIFIED, port).into(),
+        }
     }
 
     fn domain(self) -> Domain {
@@ -99,7 +107,7 @@ pub fn bind_loopback(port: u16) -> Result<Vec<TcpListener>, BindError> {
 fn listen_as_owner(family: Family, address: SocketAddr) -> io::Result<Socket> {
     let socket = socket(family)?;
     socket.set_reuse_address(true)?;
-    socket.set_reuse_port(true)?;
+    socket.set_reuse_port(HOLDS_PORTS)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
@@ -111,10 +119,16 @@ fn listen_as_owner(family: Family, address: SocketAddr) -> io::Result<Socket> {
 /// With SO_REUSEADDR, connections in TIME_WAIT do not matter. The check fails if there is a
 /// listener, or if another supervisor has reserved the port.
 pub fn probe(port: u16, family: Family) -> io::Result<()> {
-    let socket = socket(family)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&family.address(port).into())?;
-    socket.listen(1)
+    let bind = |address: SocketAddr| {
+        let socket = socket(family)?;
+        socket.set_reuse_address(true)?;
+        socket.bind(&address.into()).map(|()| socket)
+    };
+    // macOS lets a socket bind the loopback address beside a listener on all addresses.
+    if !HOLDS_PORTS {
+        bind(family.wildcard(port))?;
+    }
+    bind(family.address(port))?.listen(1)
 }
 
 /// Reserves a port. The socket is bound but does not listen, so that connections are refused and

@@ -3,7 +3,8 @@
 //! Two supervisors of one user never get overlapping plans. A leased port refuses connections until
 //! its node listens, and it stays leased while that node is down. The caller chooses with
 //! [`PlanPolicy`] what happens if a port is taken. Only loopback addresses are bound, except for a
-//! short check by the crate `portpicker`.
+//! short check by the crate `portpicker`. On macOS no socket is kept, and only the lock file reserves
+//! a port.
 //!
 //! ```text
 //! supervisor                                        node

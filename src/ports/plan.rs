@@ -50,6 +50,8 @@ pub enum PlanError {
 pub struct PortLayout {
     pub search: SearchPortUse,
     pub engine: Engine,
+    /// The ports of stopped clusters. A plan has none of them, unless the user chose its base.
+    pub avoided: HashSet<u16>,
 }
 
 impl From<SearchPortUse> for PortLayout {
@@ -57,6 +59,7 @@ impl From<SearchPortUse> for PortLayout {
         Self {
             search,
             engine: Engine::Own,
+            avoided: HashSet::new(),
         }
     }
 }
@@ -65,6 +68,12 @@ impl PortLayout {
     /// The number to which the engine adds a node's id, if the port cannot be chosen.
     pub fn fixed(&self, service: Service) -> Option<u16> {
         Some(*self.engine.file()?.fixed_ports.get(&service)?.get_ref())
+    }
+
+    /// Whether a plan has an avoided port that another plan would not have.
+    pub fn has_avoided_port(&self, plan: &PortPlan) -> bool {
+        let mut ports = plan.0.iter().flat_map(NodePorts::services);
+        ports.any(|(service, port)| self.fixed(service).is_none() && self.avoided.contains(&port))
     }
 
     fn has(&self, service: Service) -> bool {

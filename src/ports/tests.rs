@@ -107,6 +107,7 @@ async fn a_strangers_connections_in_time_wait_do_not_block_a_lease() {
     super::lease(&locks, plan).unwrap();
 }
 
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn launchers_with_other_locks_still_see_the_reservation() {
     let (_place, mine) = locks();
@@ -131,9 +132,7 @@ fn a_stranger_on_one_family_only_is_noticed_and_named() {
             (ports.metrics.unwrap(), Service::Metrics)
         );
         assert_eq!(found.node, NodeId(1));
-        if cfg!(target_os = "linux") {
-            assert_eq!(found.holder.unwrap().pid, std::process::id());
-        }
+        assert_eq!(found.holder.unwrap().pid, std::process::id());
     }
 }
 

@@ -110,7 +110,7 @@ pub struct Bench {
 impl Bench {
     /// Measures the disk and creates the topic.
     pub async fn prepare(plan: BenchPlan) -> Result<Self, BenchError> {
-        let load_average = machine::load_average();
+        let load_average = crate::platform::load_average();
         let sync_times = measure_disk(plan.disk.clone()).await;
         let topic = format!("chronik-bench-{:08x}", rand::rng().next_u32());
         create(&plan, &topic).await?;

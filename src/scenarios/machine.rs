@@ -1,4 +1,4 @@
-//! Measures the machine: the duration of a small synced write, and the load average.
+//! Measures the duration of a small synced write on this machine.
 //!
 //! A broker that syncs records before it acks them is at best as fast as its disk. So reports show
 //! the duration of a synced write next to the latencies, to distinguish a slow disk from a slow
@@ -57,21 +57,6 @@ pub fn unnamed_file(dir: &Path) -> io::Result<File> {
         .open(&path)?;
     std::fs::remove_file(&path)?;
     Ok(file)
-}
-
-/// The resident memory of a process in MiB, from the text of its `/proc/PID/status`.
-pub fn resident(status: &str) -> Option<u64> {
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kilobytes: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kilobytes.div_ceil(1_024))
-}
-
-/// The load average of the last minute, if the system provides it.
-pub fn load_average() -> Option<f64> {
-    let text = std::fs::read_to_string("/proc/loadavg").ok()?;
-    text.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -79,6 +79,12 @@ pub enum Problem {
     /// The cluster was not ready in time, because a node lacks log entries that no running node
     /// has. Names the first node that was not ready, if any.
     LostEntries(Option<NodeId>),
+    /// An ephemeral cluster did not start. This directory has the nodes' logs.
+    LogsKept(PathBuf),
+    /// A directory of the cluster cannot be written, or is full.
+    UnusableDirectory,
+    /// The broker of an engine has outlived its command.
+    DetachedBroker,
     InvalidFault,
     TooManyFaults,
     NoRelays,
@@ -130,6 +136,12 @@ impl ControlError {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
         self
+    }
+
+    /// The error for a directory that cannot be written, or is full.
+    pub fn unusable_directory(error: &dyn std::error::Error) -> Self {
+        // The advice for this problem names no cluster.
+        Self::of(ControlErrorCode::Precondition, error).with_problem("", Problem::UnusableDirectory)
     }
 
     #[must_use]

@@ -19,11 +19,13 @@ use tokio::time::Instant;
 use super::actor::{Event, Supervisor, SupervisorExit};
 use super::clients::ClientRelays;
 use super::control::server::ControlSocket;
+use super::engine::register_profiles;
 use super::event::ClusterEvent;
 use super::network::Relays;
 use super::process::spawn::{Spawner, assert_main_thread};
 use super::process::termination_signals::TerminationSignals;
-use super::startup::prepare::{PreparedCluster, StartError, prepare, take};
+use super::startup::error::StartError;
+use super::startup::prepare::{PreparedCluster, prepare, remove_if_new, take};
 use super::startup::request::LaunchRequest;
 use super::state_dir::user_dirs::UserDirs;
 
@@ -83,9 +85,13 @@ pub async fn run(
     let suspend = SignalKind::from_raw(nix::sys::signal::SIGTSTP as i32);
     drop(signal(suspend).map_err(system("listen for signals"))?);
     let claimed = take(user_dirs, request)?;
-    let socket = user_dirs.socket(request.cluster.as_str(), claimed.dir().path())?;
-    let socket = ControlSocket::bind(&socket).map_err(system("bind the control socket"))?;
+    let socket = match ControlSocket::bind(user_dirs, &request.cluster, claimed.dir()) {
+        Ok(socket) => socket,
+        Err(error) => return Err(remove_if_new(claimed, error)),
+    };
     let prepared = prepare(user_dirs, claimed, request).await?;
+    let removed = prepared.claimed.removed();
+    register_profiles(&prepared.spec, None);
     announce(&cluster_events, &prepared);
     let relays =
         (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine));
@@ -101,7 +107,16 @@ pub async fn run(
     let context = supervisor.context();
     let mut helpers = JoinSet::new();
     helpers.spawn(forward(termination_signals, context.events.clone()));
-    helpers.spawn(watch_launcher(launcher, context.events.clone()));
+    helpers.spawn(send_after(
+        launcher,
+        Event::LauncherGone,
+        context.events.clone(),
+    ));
+    helpers.spawn(send_after(
+        removed,
+        Event::DirectoryRemoved,
+        context.events.clone(),
+    ));
     helpers.spawn(socket.serve(context));
     let (exit, removed) = supervisor.run().await;
     let last = match &exit {
@@ -130,10 +145,10 @@ fn announce(cluster_events: &broadcast::Sender<ClusterEvent>, prepared: &Prepare
     }
 }
 
-async fn watch_launcher(launcher: impl Future<Output = ()>, events: mpsc::Sender<Event>) {
-    launcher.await;
+async fn send_after(happens: impl Future<Output = ()>, event: Event, events: mpsc::Sender<Event>) {
+    happens.await;
     // This fails only if the supervisor's event loop has ended already.
-    drop(events.send(Event::LauncherGone).await);
+    drop(events.send(event).await);
 }
 
 async fn forward(mut termination_signals: TerminationSignals, events: mpsc::Sender<Event>) {

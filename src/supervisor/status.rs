@@ -8,6 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::error::{ControlError, ControlErrorCode, Problem};
 use super::event::StartPhase;
 use super::process::exit::LastErrors;
 use crate::client::LeaderlessPartition;
@@ -206,5 +207,15 @@ impl NodeView {
     /// Whether the node is running and reports that it is ready.
     pub fn is_ready(&self) -> bool {
         self.state == NodeState::Ready && self.waiting_for.is_none()
+    }
+
+    /// The error for a node that has exited after it was started again.
+    pub fn start_error(&self, cluster: &str) -> ControlError {
+        let exit = self.exit.as_deref().unwrap_or("unknown");
+        let message = format!("{} exited while starting: {exit}", self.name);
+        let error = ControlError::new(ControlErrorCode::NodeDied, message);
+        self.last_errors
+            .add_to(error)
+            .with_problem(cluster, Problem::NodeDied(self.id))
     }
 }

@@ -3,7 +3,7 @@
 
 use std::future::pending;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::sync::broadcast;
@@ -107,7 +107,7 @@ impl Stage {
 }
 
 fn gone(pid: u32) -> bool {
-    !Path::new(&format!("/proc/{pid}")).exists()
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.cast_signed()), None).is_err()
 }
 
 fn all_gone(events: &[ClusterEvent]) -> bool {

@@ -82,7 +82,7 @@ fn a_stored_cluster_whose_port_is_taken_is_told_how_to_get_it() {
     assert_eq!((code, &refused["error"]["code"]), (5, &"PORT_TAKEN".into()));
     let advice = hints(&refused);
     assert!(
-        !advice.iter().any(|hint| hint.contains("--port-base")),
+        advice.iter().any(|hint| hint.contains("--port-base")),
         "{advice:?}"
     );
     let stop = advice.iter().find(|hint| hint.contains("other")).unwrap();

@@ -246,3 +246,27 @@ async fn each_listener_names_its_own_address() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_relay_refuses_a_version_of_api_versions_that_it_cannot_read() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let user = User::new();
+    let status = user.up(&["--nodes", "1", "--client-links"]);
+    // A paused node shows that the relay itself answers.
+    data(&user, "pause 1");
+    let mut relay = tokio::net::TcpStream::connect(status["bootstrap"].as_str().unwrap())
+        .await
+        .unwrap();
+    // The length, API 18, version 99, correlation id 7, and no client id.
+    relay
+        .write_all(&[0, 0, 0, 10, 0, 18, 0, 99, 0, 0, 0, 7, 255, 255])
+        .await
+        .unwrap();
+    let mut response = [0; 10];
+    tokio::time::timeout(WITHIN, relay.read_exact(&mut response))
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(response[4..], [0, 0, 0, 7, 0, 35]);
+}

@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::user::{User, gone_within, pids};
+use crate::user::{User, base, gone_within, pids, talk};
 use crate::wait::until;
 
 /// Accepts only the command line of chronik-server, and keeps what it was given.
@@ -32,14 +32,6 @@ async fn written(user: &User, node: usize, name: &str) -> String {
     .await
 }
 
-fn fails(user: &User, words: &[&str], exit: i32, message: &str) {
-    let (code, envelope) = user.json(words);
-    assert!(
-        code == exit && envelope["error"].to_string().contains(message),
-        "{code}: {envelope}"
-    );
-}
-
 #[tokio::test]
 async fn chronik_server_gets_its_files_ports_and_environment() {
     let user = User::new();
@@ -53,8 +45,7 @@ async fn chronik_server_gets_its_files_ports_and_environment() {
         "none",
     ];
     let taken = TcpListener::bind("127.0.0.1:13002").unwrap();
-    fails(
-        &user,
+    user.fails(
         &[&["up", "-d"], &engine[..]].concat(),
         5,
         "port 13002 (metrics of node-2) is taken",
@@ -81,6 +72,7 @@ async fn chronik_server_gets_its_files_ports_and_environment() {
                 ports(of)["search"]
             ))
         };
+        assert!(env.contains("CHRONIK_BIND=127.0.0.1\n"));
         assert!(has("", node) && (1..=3).all(|peer| has(&format!("_NODE_{peer}"), peer)));
         let given: Value = toml::from_str(&written(&user, node, "given.toml").await).unwrap();
         let expected = json!({
@@ -104,12 +96,7 @@ async fn chronik_server_gets_its_files_ports_and_environment() {
         &["repair"],
         &["net", "cut", "1..2"],
     ] {
-        fails(
-            &user,
-            words,
-            5,
-            "is not available with engine chronik-server",
-        );
+        user.fails(words, 5, "is not available with engine chronik-server");
     }
 }
 
@@ -134,19 +121,13 @@ async fn a_stored_cluster_keeps_its_engine_and_is_formatted_once() {
     written(&user, 1, "child").await;
     user.ok(&["down"]);
     std::fs::remove_file(user.cluster().join("node-1/child")).unwrap();
-    fails(
-        &user,
+    user.fails(
         &["up", "-d", "--engine", "chronik"],
         2,
         "with engine forking",
     );
     let changed = user.file("e.toml", &FORKING.replace("{peers}", "{admin}"));
-    fails(
-        &user,
-        &["up", "-d", "--engine", &changed],
-        2,
-        "with other ports",
-    );
+    user.fails(&["up", "-d", "--engine", &changed], 2, "with other ports");
     assert_eq!(
         user.data(&["up", "-d", "--wait", "none"])["engine"],
         "forking"
@@ -159,8 +140,7 @@ async fn a_stored_cluster_keeps_its_engine_and_is_formatted_once() {
 fn an_engine_that_cannot_start_says_why() {
     let user = User::new();
     let run = |options: &[&str], exit, message| {
-        fails(
-            &user,
+        user.fails(
             &[&["run", "--engine"], options, &["--json", "--", "true"]].concat(),
             exit,
             message,
@@ -195,4 +175,79 @@ fn an_engine_that_cannot_start_says_why() {
         4,
         "/nowhere: No such file",
     );
+}
+
+#[test]
+fn an_engine_file_limits_the_nodes_and_names_its_open_ports() {
+    let user = User::new();
+    let text = "name = 'one'\nmax_nodes = 1\nopen_ports = ['admin']\ncommand = ['sh', '-c', 'sleep 120 # {admin}']";
+    let up = [
+        "up",
+        "-d",
+        "--wait",
+        "none",
+        "--port-base",
+        &base(),
+        "--engine",
+        &user.file("e.toml", text),
+    ];
+    user.fails(
+        &[&up[..], &["--nodes", "3"]].concat(),
+        2,
+        "at most --nodes 1",
+    );
+    let said = talk(&user.run(&up));
+    assert!(
+        said.contains("STARTED cluster=dev nodes=0 leader=unknown"),
+        "{said}"
+    );
+    let admin = &user.data(&["status"])["nodes"][0]["ports"]["admin"];
+    assert!(
+        said.contains(&format!("can reach the ports {admin} (admin)")),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_cluster_that_answers_late_passes() {
+    let user = User::new();
+    let status = user.up(&["--client-links"]);
+    user.ok(&["net", "slow", "client=all", "175ms"]);
+    user.ok(&[
+        "scenario",
+        "clean-startup",
+        "--bootstrap",
+        status["bootstrap"].as_str().unwrap(),
+    ]);
+}
+
+#[test]
+fn scenarios_that_need_three_nodes_are_not_run_on_one() {
+    let user = User::new();
+    let summary = user.ok(&["scenario", "all", "--nodes", "1"]);
+    assert_eq!(summary.matches("NOT RUN - ").count(), 5, "{summary}");
+    let output = user.run(&[
+        "scenario",
+        "clean-startup",
+        "leader-failover",
+        "--nodes",
+        "1",
+    ]);
+    assert!(
+        output.status.code() == Some(2) && !talk(&output).contains("PASS"),
+        "{}",
+        talk(&output)
+    );
+}
+
+/// The test listens in place of a broker that the signal has not reached, or that has taken the port.
+#[test]
+fn a_port_that_stays_open_fails_a_kill_and_the_next_start() {
+    let user = User::new();
+    let engine = user.file("e.toml", FORKING);
+    let status = user.up(&["--nodes", "1", "--engine", &engine, "--wait", "none"]);
+    let port = &status["nodes"][0]["ports"]["kafka"];
+    let _broker = TcpListener::bind(format!("127.0.0.1:{port}")).unwrap();
+    user.fails(&["kill", "1"], 5, &format!("port {port} is still open"));
+    user.fails(&["up", "-d"], 5, "another process listens on its port");
 }

@@ -36,6 +36,16 @@ fn commands_are_shown_and_give_a_verdict() {
 }
 
 #[test]
+fn a_broker_may_lead_again_before_its_kill_command_ends() {
+    // A node leads its partitions again five seconds after its return.
+    let said = run(
+        &User::new(),
+        "kill = '@ kill {id}; @ start {id}; sleep 9'\nstart = 'true'",
+    );
+    assert!(said.starts_with("exit Some(0)"), "{said}");
+}
+
+#[test]
 fn a_command_that_fails_hangs_or_has_no_effect_is_undone() {
     for (kill, why) in [
         ("echo denied >&2; false", "denied"),

@@ -3,6 +3,7 @@
 //! ```text
 //! L4 cli  >  L3 scenarios  >  L2 supervisor | node  >  L1 ports, client  >  L0 model, protocol
 //! ```
+//! `platform` is below all layers.
 //! A module may only import modules of lower layers. `supervisor` and `node` are on one layer: they
 //! run as separate processes. `scenarios` must not import `node`. In `cli`, only `cli/node.rs` may
 //! import `node`. The rule applies to test code too. The check searches the source text for paths;
@@ -12,7 +13,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The top-level modules and their layers.
-const MODULES: [(&str, u8); 8] = [
+const MODULES: [(&str, i8); 9] = [
+    ("platform", -1),
     ("model", 0),
     ("protocol", 0),
     ("ports", 1),
@@ -26,7 +28,7 @@ const MODULES: [(&str, u8); 8] = [
 /// The only file of `cli` that may import `node`.
 const NODE_ENTRY: &str = "cli/node.rs";
 
-fn layer(module: &str) -> Option<u8> {
+fn layer(module: &str) -> Option<i8> {
     let found = MODULES.iter().find(|(name, _)| *name == module);
     found.map(|(_, layer)| *layer)
 }
@@ -120,6 +122,22 @@ fn modules_import_lower_layers_only() {
     }
     assert!(files.len() > MODULES.len(), "the sources were found");
     assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn only_platform_knows_the_operating_system() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let mut files = Vec::new();
+    sources(&root, &mut files);
+    files.retain(|path| {
+        let source = fs::read_to_string(path).unwrap();
+        !path.starts_with(root.join("platform"))
+            && !path.ends_with("tests.rs")
+            && ["target_os", "\"/proc"]
+                .iter()
+                .any(|word| source.contains(word))
+    });
+    assert_eq!(files, [] as [PathBuf; 0]);
 }
 
 #[test]

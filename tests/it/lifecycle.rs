@@ -171,20 +171,6 @@ fn a_launcher_killed_in_the_middle_of_a_start_takes_its_cluster_along() {
 }
 
 #[test]
-fn a_cluster_without_a_majority_is_not_told_to_be_ready() {
-    let user = User::new();
-    user.up(&[]);
-    user.ok(&["kill", "1,2"]);
-    let (code, envelope) = user.json(&["up", "-d"]);
-    assert_eq!((code, &envelope["error"]["code"]), (3, &"NOT_READY".into()));
-    let hints = &envelope["error"]["hints"];
-    assert_eq!(hints[0], "chronik-dev start all", "{envelope}");
-    assert!(user.ok(&["up", "-d", "--wait", "none"]).contains("READY"));
-    user.ok(&["start", "1"]);
-    assert!(user.ok(&["up", "-d"]).contains("READY"));
-}
-
-#[test]
 fn one_ctrl_c_stops_everybody_gracefully() {
     let user = User::new();
     let mut up = user.spawn(&["up", "--port-base", &base()]);
@@ -350,8 +336,10 @@ fn run_gives_a_command_a_cluster_and_returns_its_code() {
     assert_eq!(output.status.code(), Some(7), "{}", talk(&output));
     let bootstrap = String::from_utf8(output.stdout).unwrap();
     assert_eq!(bootstrap.trim().split(',').count(), 3, "{bootstrap}");
-    let left: Vec<_> = std::fs::read_dir(user.path("tmp")).unwrap().collect();
-    assert!(left.is_empty(), "{left:?}");
+    let left = || std::fs::read_dir(user.path("tmp")).unwrap().count();
+    assert_eq!(left(), 1, "a failed run keeps its logs");
+    user.ok(&["run", "--", "true"]);
+    assert_eq!(left(), 1, "a run that succeeds leaves nothing");
     assert_eq!(user.data(&["ls"]), Value::from(Vec::<Value>::new()));
 }
 

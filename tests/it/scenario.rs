@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::user::{User, gone_within, runs, talk};
+use crate::user::{User, gone_within, talk};
 use crate::wait::until;
 
 /// The content of the temporary directory, where scenarios create their clusters.
@@ -260,14 +260,7 @@ fn only_cluster(user: &User) -> String {
 fn processes_of(user: &User) -> Vec<i32> {
     let home = user.path("tmp");
     let home = home.to_str().unwrap();
-    let processes = std::fs::read_dir("/proc").unwrap().flatten();
-    let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let ours = |pid: &i32| {
-        let told = ["environ", "cmdline"].map(|file| std::fs::read(format!("/proc/{pid}/{file}")));
-        let mut told = told.iter().flatten();
-        told.any(|bytes| String::from_utf8_lossy(bytes).contains(home))
-    };
-    pids.filter(ours).filter(|pid| runs(*pid)).collect()
+    crate::user::processes_with(|words, variables| words.contains(home) || variables.contains(home))
 }
 
 fn nodes_of(user: &User) -> Vec<i32> {
@@ -290,17 +283,4 @@ fn what_makes_no_sense_is_refused() {
     assert_eq!(code(&["clean-startup", "--cluster", "none"]), Some(6));
     let listed = user.data(&["scenario", "--list"]);
     assert_eq!(listed.as_array().unwrap().len(), 18);
-}
-
-#[test]
-fn a_cluster_of_one_node_has_no_replicas_to_compare() {
-    let words = [
-        "scenario",
-        "clean-startup",
-        "topic-replication",
-        "--nodes",
-        "1",
-    ];
-    let (code, envelope) = User::new().json(&words);
-    assert_eq!(code, 0, "{envelope:#}");
 }

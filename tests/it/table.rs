@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 45] = [
+const TABLE: [Row; 46] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 1),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -42,6 +42,7 @@ const TABLE: [Row; 45] = [
     Row("ack-as-duplicate", "leader-failover", Invariant::AckedIsDurable, 1),
     Row("plain-batch-stored-twice", "leader-failover", Invariant::NoDuplicate, 1),
     Row("consumers-starve", "leader-failover", Invariant::Progress, 1),
+    Row("followers-serve-nothing", "clean-startup", Invariant::AckedIsDurable, 1),
     Row("coordinator-stays-dead", "rolling-restart", Invariant::Progress, 1),
     Row("no-id-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
     Row("fetch-past-high-watermark", "network-partition", Invariant::HighWatermark, 1),
@@ -167,6 +168,18 @@ fn all_together_never_pass_with_a_bug() {
         let broken = broken(&envelope);
         assert!(broken.contains(row.2.name()), "{bug}: {broken:?}");
     }
+}
+
+#[test]
+fn a_failed_check_before_the_fault_does_not_hide_a_missing_failover() {
+    let set = "bug=followers-serve-nothing,election.delay.ms=30000";
+    let output = in_turn(|| User::new().run(&["scenario", "leader-failover", "--set", set]));
+    let summary = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(1), "{summary}");
+    for failure in ["replicas return the record", "new leaders are elected"] {
+        assert!(summary.contains(failure), "{summary}");
+    }
+    assert!(!summary.contains("no fault was injected"), "{summary}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Dropping a [`User`] stops every cluster of its home directory, so that no process is left
 //! behind.
 
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Lines, Seek, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
 pub(crate) struct User {
     home: tempfile::TempDir,
@@ -103,6 +105,31 @@ impl User {
         envelope["data"].take()
     }
 
+    /// Runs a command with `--json`. Panics unless it fails with this exit code and text in its error.
+    #[track_caller]
+    pub(crate) fn fails(&self, words: &[&str], exit: i32, text: &str) {
+        let (code, envelope) = self.json(words);
+        let has_text = envelope["error"].to_string().contains(text);
+        assert!(code == exit && has_text, "{words:?}: {code}: {envelope}");
+    }
+
+    /// A shell with this user's environment, and with the binary under test in `PATH`.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "tests are users, and users spawn us"
+    )]
+    pub(crate) fn shell(&self, script: &str) -> Command {
+        let (ours, mut shell) = (self.command(&[]), Command::new("/bin/sh"));
+        let directory = Path::new(ours.get_program()).parent().unwrap().display();
+        shell.args(["-c", &format!("PATH='{directory}':$PATH; {script}")]);
+        shell.envs(
+            ours.get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        );
+        shell.current_dir(self.path("")).stdin(Stdio::null());
+        shell
+    }
+
     /// Starts a detached cluster, with three nodes by default. Tries another port base if a port is
     /// taken.
     pub(crate) fn up(&self, more: &[&str]) -> Value {
@@ -120,7 +147,12 @@ impl User {
 
     /// Starts a command without waiting for its end.
     pub(crate) fn spawn(&self, words: &[&str]) -> Foreground {
-        let mut command = self.command(words);
+        Foreground::spawn(self.command(words))
+    }
+}
+
+impl Foreground {
+    pub(crate) fn spawn(mut command: Command) -> Self {
         let mut child = command
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -128,24 +160,13 @@ impl User {
             .unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap()).lines();
         let stderr = BufReader::new(child.stderr.take().unwrap()).lines();
-        Foreground {
+        Self {
             child,
             stdout,
             stderr,
         }
     }
-}
 
-impl Drop for User {
-    fn drop(&mut self) {
-        let output = self.run(&["down", "--all"]);
-        if !std::thread::panicking() {
-            assert!(output.status.success(), "{}", talk(&output));
-        }
-    }
-}
-
-impl Foreground {
     /// Waits for the READY line.
     pub(crate) fn ready(&mut self) -> String {
         match self.stdout.next() {
@@ -159,6 +180,15 @@ impl Foreground {
 
     pub(crate) fn signal(&self, signal: Signal) {
         kill(Pid::from_raw(self.child.id().cast_signed()), signal).unwrap();
+    }
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        let output = self.run(&["down", "--all"]);
+        if !std::thread::panicking() {
+            assert!(output.status.success(), "{}", talk(&output));
+        }
     }
 }
 
@@ -195,6 +225,10 @@ pub(crate) fn pids(status: &Value) -> Vec<i32> {
     nodes.iter().filter_map(pid).collect()
 }
 
+pub(crate) fn supervisor(status: &Value) -> i32 {
+    i32::try_from(status["supervisor_pid"].as_i64().unwrap()).unwrap()
+}
+
 /// Waits at most `within` until none of the processes runs.
 pub(crate) fn gone_within(pids: &[i32], within: Duration) {
     let deadline = Instant::now() + within;
@@ -210,24 +244,44 @@ pub(crate) fn gone_within(pids: &[i32], within: Duration) {
 /// Whether a process runs. A zombie does not count, because an orphan may never be reaped. But if
 /// only the main thread has exited, the process still holds its files and counts as running.
 pub(crate) fn runs(pid: i32) -> bool {
-    let Ok(stat) = std::fs::read_to_string(format!("/proc/{pid}/stat")) else {
-        return false;
-    };
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task"));
-    let others = threads.is_ok_and(|threads| threads.count() > 1);
-    let ended = stat
-        .rsplit_once(") ")
-        .is_some_and(|(_, rest)| rest.starts_with(['Z', 'X']));
-    others || !ended
+    let pid = sysinfo::Pid::from_u32(pid.cast_unsigned());
+    let system = processes(
+        ProcessesToUpdate::Some(&[pid]),
+        ProcessRefreshKind::nothing().with_tasks(),
+    );
+    system.process(pid).is_some_and(|process| {
+        let has_threads = process.tasks().is_some_and(|threads| !threads.is_empty());
+        has_threads
+            || !matches!(
+                process.status(),
+                ProcessStatus::Zombie | ProcessStatus::Dead
+            )
+    })
+}
+
+fn processes(which: ProcessesToUpdate<'_>, details: ProcessRefreshKind) -> System {
+    let mut system = System::new().unwrap();
+    system.refresh_processes_specifics(which, false, details);
+    system
+}
+
+/// The running processes for whose arguments and environment a condition holds. It gets each of the
+/// two as words that are separated by spaces.
+pub(crate) fn processes_with(holds: impl Fn(&str, &str) -> bool) -> Vec<i32> {
+    let details = ProcessRefreshKind::nothing().without_tasks();
+    let details = details
+        .with_cmd(UpdateKind::Always)
+        .with_environ(UpdateKind::Always);
+    let text = |words: &[OsString]| words.join(" ".as_ref()).to_string_lossy().into_owned();
+    let system = processes(ProcessesToUpdate::All, details);
+    let all = system.processes().values();
+    let found = all.filter(|process| holds(&text(process.cmd()), &text(process.environ())));
+    let pids = found.map(|process| process.pid().as_u32().cast_signed());
+    pids.filter(|pid| runs(*pid)).collect()
 }
 
 /// The pids of nodes whose spec file is below a directory.
 pub(crate) fn nodes_under(directory: &Path) -> Vec<i32> {
-    let processes = std::fs::read_dir("/proc").unwrap().flatten();
-    let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let ours = |pid: &i32| {
-        let words = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        words.contains("\0node\0--spec\0") && words.contains(directory.to_str().unwrap())
-    };
-    pids.filter(ours).filter(|pid| runs(*pid)).collect()
+    let directory = directory.to_str().unwrap();
+    processes_with(|words, _| words.contains(" node --spec ") && words.contains(directory))
 }

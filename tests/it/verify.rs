@@ -22,7 +22,7 @@ const RECORDS: u32 = 600;
 fn header() -> Header {
     Header {
         engine: None,
-        limits: Some(Scenario::TopicReplication.limits(&Engine::Own)),
+        limits: Some(Scenario::TopicReplication.limits(&Engine::Own, std::time::Duration::ZERO)),
         version: VERSION,
         scenario: String::from("topic-replication"),
         seed: 7,

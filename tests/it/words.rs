@@ -130,7 +130,7 @@ fn every_command_is_in_the_help_and_in_every_shells_completions() {
         .map_while(|line| line.split_whitespace().next())
         .collect();
     let known: Vec<&str> = COMMANDS.into_iter().filter(|c| !c.contains(' ')).collect();
-    assert_eq!(named, known);
+    assert_eq!(named, [&known[..], &["help"]].concat());
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let script = stdout(run(home.path(), &format!("completions {shell}")));
         for command in &known {

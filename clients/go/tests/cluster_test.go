@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	chronik "github.com/chronik-dev/chronik-dev/clients/go"
+	chronik "chronik-dev/clients/go"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 

@@ -4,7 +4,7 @@ module tests
 go 1.26.0
 
 require (
-	github.com/chronik-dev/chronik-dev/clients/go v0.0.0
+	chronik-dev/clients/go v0.0.0
 	github.com/twmb/franz-go v1.22.4
 )
 
@@ -14,4 +14,4 @@ require (
 	github.com/twmb/franz-go/pkg/kmsg v1.15.2 // indirect
 )
 
-replace github.com/chronik-dev/chronik-dev/clients/go => ../
+replace chronik-dev/clients/go => ../

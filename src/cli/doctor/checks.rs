@@ -10,8 +10,9 @@ use nix::sys::resource::{Resource, getrlimit};
 use super::disk;
 use crate::cli::advice::{command, for_port};
 use crate::cli::client_options::{CONTAINER_HOST, container_bridge};
-use crate::model::defaults::{MAX_CONNECTIONS, MAX_PARTITIONS, MAX_RELAYED_NODES, MAX_SOCKET_PATH};
+use crate::model::defaults::{MAX_CONNECTIONS, MAX_PARTITIONS, MAX_RELAYED_NODES};
 use crate::model::{NodeId, PortPlan};
+use crate::platform::MAX_SOCKET_PATH;
 use crate::ports::{self, Family};
 use crate::supervisor::{
     ClusterHandle, ClusterName, ClusterStatus, PortConflict, UserDirs, abandoned, find, list,
@@ -162,11 +163,13 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
     died.chain(leaderless).collect()
 }
 
-/// The directories that contain clusters: the default one, and those of `up --data-dir`.
+/// The directories that contain clusters: the default one, the temporary one, and those of
+/// `up --data-dir`.
 fn disks(user_dirs: &UserDirs) -> Vec<PathBuf> {
     let chosen = list(user_dirs).unwrap_or_default();
     let chosen = chosen.iter().map(|entry| entry.dir.path().to_owned());
-    std::iter::once(user_dirs.clusters())
+    [user_dirs.clusters(), user_dirs.temp.clone()]
+        .into_iter()
         .chain(chosen)
         .collect()
 }
@@ -229,11 +232,11 @@ fn sockets(user_dirs: &UserDirs) -> Finding {
     match &user_dirs.runtime {
         Some(runtime) if !path.starts_with(runtime) => {
             let text = format!(
-                "the path {} is too long for control sockets (limit {MAX_SOCKET_PATH} bytes); they \
-                 are in {used}",
+                "{} is not private, cannot be written, or is too long for control sockets (limit \
+                 {MAX_SOCKET_PATH} bytes); they are in {used}",
                 runtime.display()
             );
-            let fix = "set XDG_RUNTIME_DIR to a shorter path";
+            let fix = "set XDG_RUNTIME_DIR to a short path that you own";
             Finding::good("sockets", text).fix(Severity::Poor, fix)
         }
         _ => Finding::good("sockets", format!("control sockets are in {used}")),
@@ -241,7 +244,7 @@ fn sockets(user_dirs: &UserDirs) -> Finding {
 }
 
 fn port_plan(user_dirs: &UserDirs, plan: &PortPlan, stored: Option<&ClusterName>) -> Vec<Finding> {
-    let locks = match UserDirs::port_locks() {
+    let locks = match user_dirs.port_locks() {
         Ok(locks) => locks,
         Err(error) => return vec![Finding::unknown("ports", error)],
     };
@@ -366,7 +369,7 @@ mod tests {
     fn an_examination_looks_at_everything_and_leaves_nothing() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
-        let locks = UserDirs::port_locks().unwrap();
+        let locks = user_dirs.port_locks().unwrap();
         let free =
             ports::acquire(&locks, 1, &SearchPortUse::On.into(), PlanPolicy::Random).unwrap();
         let plan = free.lease.plan().clone();

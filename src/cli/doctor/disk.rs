@@ -7,9 +7,8 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use nix::sys::statvfs::statvfs;
-
 use super::checks::{Finding, Severity};
+use crate::platform::disk_space;
 
 /// With less free space, `doctor` reports [`Severity::Poor`], because a cluster soon fills it.
 const TIGHT_BYTES: u64 = 2 << 30;
@@ -48,12 +47,9 @@ fn existing(directory: &Path) -> PathBuf {
 }
 
 fn space(place: &Path) -> Finding {
-    match statvfs(place) {
-        Ok(found) => free_space(place, found.blocks_available() * found.fragment_size()),
-        Err(errno) => {
-            let why = format!("{}: {}", place.display(), errno.desc());
-            Finding::unknown("disk space", why)
-        }
+    match disk_space(place) {
+        Ok(space) => free_space(place, space.free),
+        Err(error) => Finding::unknown("disk space", format!("{}: {error}", place.display())),
     }
 }
 
@@ -66,7 +62,7 @@ fn free_space(place: &Path, free: u64) -> Finding {
         FULL_BYTES..TIGHT_BYTES => Severity::Poor,
         _ => return finding,
     };
-    let fix = "free some space, or put the data on another disk with --data-dir";
+    let fix = "free some space, or put the data on another disk with --data-dir or TMPDIR";
     finding.fix(severity, fix)
 }
 

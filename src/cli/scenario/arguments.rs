@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::cli::bench::acks_words;
+use crate::cli::cluster_options::ClusterOptions;
 use crate::cli::duration::lasting;
-use crate::cli::engine::EngineArgs;
 use crate::cli::outcome::Failure;
 use crate::cli::render::similar;
 use crate::client::producer::Acks;
-use crate::model::{Engine, Settings, defaults, show_duration};
+use crate::model::{Engine, defaults, show_duration};
 use crate::scenarios::catalogue::Scenario;
 use crate::scenarios::report::SkippedScenario;
 use crate::scenarios::runner::RunPlan;
@@ -78,11 +78,6 @@ pub struct Args {
     /// Include every scenario in `all`
     #[arg(long)]
     extended: bool,
-    /// Number of nodes of a new cluster
-    #[arg(long, default_value_t = defaults::NODES, value_name = "N",
-          value_parser = clap::value_parser!(u16).range(1..=i64::from(defaults::MAX_NODES)),
-          conflicts_with_all = ["cluster", "bootstrap"])]
-    pub nodes: u16,
     /// Number of runs of each scenario; shows the spread of the metrics
     #[arg(long, default_value_t = 1, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -114,11 +109,7 @@ pub struct Args {
     #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_words())]
     pub acks: Acks,
     #[command(flatten)]
-    pub engine: EngineArgs,
-    /// Set a broker default of a new cluster by its Kafka name; can be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',',
-          conflicts_with_all = ["cluster", "bootstrap"])]
-    set: Vec<String>,
+    pub options: ClusterOptions,
     /// Write histories, logs and reports to this directory
     #[arg(long, value_name = "DIR")]
     pub report: Option<PathBuf>,
@@ -206,8 +197,9 @@ impl Args {
     /// cluster that is not new, every scenario runs only with the sizes from the command line.
     pub fn sizes(&self, scenario: Scenario) -> Vec<SizeChoice> {
         let chosen = self.size != defaults::SCENARIO_SIZE
-            || self.set.iter().any(|set| set.starts_with(SEGMENTS));
+            || self.options.set.iter().any(|set| set.starts_with(SEGMENTS));
         let is_external = self
+            .options
             .engine
             .engine
             .as_ref()
@@ -222,11 +214,6 @@ impl Args {
             _ => &[SizeChoice::Small],
         };
         sizes.repeat(self.runs as usize)
-    }
-
-    pub fn settings(&self, engine: &Engine) -> Result<Settings, Failure> {
-        let words = self.set.iter().map(String::as_str);
-        Settings::parse_for(engine, words).map_err(|error| Failure::usage(format!("--set {error}")))
     }
 
     /// Fails before the first run if the report or the JUnit file cannot be written.
@@ -257,8 +244,10 @@ impl Args {
         match (&self.cluster, &self.bootstrap) {
             (Some(name), _) => add("--cluster", name),
             (None, Some(list)) => add("--bootstrap", list),
-            (None, None) if self.nodes != defaults::NODES => add("--nodes", &self.nodes),
             (None, None) => {}
+        }
+        if let Some(nodes) = self.options.nodes {
+            add("--nodes", &nodes);
         }
         if self.messages != defaults::SCENARIO_MESSAGES {
             add("--messages", &self.messages);
@@ -272,7 +261,7 @@ impl Args {
         if let Some(lasting) = self.lasting {
             add("--for", &show_duration(lasting));
         }
-        for set in &self.set {
+        for set in &self.options.set {
             add("--set", set);
         }
         if self.acks == Acks::One {
@@ -281,7 +270,7 @@ impl Args {
         if let Some(file) = &self.fault_commands {
             add("--fault-commands", &file.display());
         }
-        words + &self.engine.words()
+        words + &self.options.engine.words()
     }
 }
 
@@ -306,7 +295,7 @@ mod tests {
         let target = match (&args.cluster, &args.bootstrap) {
             (Some(name), _) => Target::Named(name.clone()),
             (None, Some(_)) => Target::Foreign(Vec::new(), None),
-            (None, None) => Target::Fresh(args.nodes),
+            (None, None) => Target::Fresh(args.options.nodes.unwrap_or(defaults::NODES)),
         };
         RunPlan::new(target, Engine::Own, crate::cli::cluster::user_dirs())
     }
@@ -325,7 +314,7 @@ mod tests {
         let repeat = args(all).repeat(Scenario::QuorumLoss, 7, small);
         let again = args(repeat.strip_prefix("chronik-dev scenario ").unwrap());
         assert_eq!(again.size, SMALL_SIZE);
-        assert_eq!(again.set, [format!("{SEGMENTS}={SMALL_SEGMENTS}")]);
+        assert_eq!(again.options.set, [format!("{SEGMENTS}={SMALL_SEGMENTS}")]);
     }
 
     #[test]
@@ -338,6 +327,7 @@ mod tests {
             )
         };
         assert_eq!(count("all"), (7, 0));
+        assert_eq!(count("all --nodes 1"), (2, 5));
         assert_eq!(count("all --cluster dev"), (7, 0));
         assert_eq!(count("all --extended --cluster dev"), (11, 7));
         assert_eq!(count("all --bootstrap localhost:9092"), (2, 5));

@@ -14,8 +14,8 @@ use crate::cli::render::tables::or_dash;
 use crate::cli::runtime::block_on;
 use crate::cli::{bench, target, up};
 use crate::model::{Engine, defaults};
+use crate::platform::ProcessInfo;
 use crate::scenarios::catalogue::Scenario;
-use crate::scenarios::machine::resident;
 use crate::scenarios::metrics::Metric;
 use crate::scenarios::report::{Report, ScenarioReport};
 use crate::scenarios::runner::{RunPlan, Target};
@@ -72,7 +72,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     for name in &args.engine {
         let engine = args.paths.installed(name)?;
         let plan = RunPlan::new(Target::Fresh(defaults::NODES), engine, user_dirs());
-        let runs = args.scenario.check(&plan, defaults::NODES.into());
+        let runs = args.scenario.check(&plan);
         runs.map_err(|error| Failure::usage(format!("engine {name}: {error}")))?;
         let options = EngineArgs {
             engine: Some(name.clone()),
@@ -152,12 +152,13 @@ async fn measure(
 async fn rate_and_memory(printer: &Printer, engine: Engine) -> Result<(f64, Option<u64>), Failure> {
     let name = ClusterName::unique("compare");
     let request = LaunchRequest {
+        timeout: engine.ready_within(),
         engine: Some(engine),
         ..LaunchRequest::ephemeral(name.clone())
     };
     let mut launched = up::start(&request).await?;
     let status = launched.ready(|_| ()).await?;
-    let (target, mut best) = (target::Target::of(Cluster { name })?, 0.0_f64);
+    let (target, mut best) = (target::Target::of(Cluster { name }).await?, 0.0_f64);
     for _ in 0..BENCH_RUNS {
         best = best.max(
             bench::with_defaults(printer, &target)
@@ -165,7 +166,7 @@ async fn rate_and_memory(printer: &Printer, engine: Engine) -> Result<(f64, Opti
                 .messages_per_second(),
         );
     }
-    let memory = |pid| resident(&std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?);
+    let memory = |pid| Some(ProcessInfo::of(pid)?.resident_mib());
     let memory = status
         .nodes
         .iter()

@@ -116,7 +116,7 @@ fn no_broker_hint(target: &Target) -> String {
 }
 
 /// Converts the error of a run that could not be completed.
-fn failure(target: &Target, error: ScenarioError) -> Failure {
+pub fn failure(target: &Target, error: ScenarioError) -> Failure {
     match error {
         ScenarioError::Control(error) => error.into(),
         ScenarioError::Unsupported(why) => Failure::usage(why),

@@ -18,7 +18,7 @@ use super::printer::Printer;
 use super::render::Style;
 use super::runtime::block_on;
 use crate::client::bootstrap;
-use crate::model::Engine;
+use crate::model::{Engine, Settings};
 use crate::scenarios::catalogue::Scenario;
 use crate::scenarios::runner::{RunPlan, Target};
 use crate::scenarios::{FaultCommands, machine};
@@ -30,19 +30,27 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.list {
         return Ok(list(printer.stdout));
     }
-    let target = block_on(target(printer, args))?;
-    let mut plan = RunPlan::new(target, engine(args)?, user_dirs());
+    let engine = engine(printer, args)?;
+    let target = block_on(target(printer, args, &engine))?;
+    let mut plan = RunPlan::new(target, engine, user_dirs());
     plan.acks = args.acks;
-    plan.settings = match &args.cluster {
-        Some(name) if !plan.engine.is_own() => locate(&user_dirs(), name)?.settings,
-        _ => args.settings(&plan.engine)?,
-    };
+    plan.ports = args.options.ports(plan.ports);
+    plan.settings = settings(args, &plan)?;
     plan.messages = args.messages;
     plan.size = args.size as usize;
     plan.seed = args.seed.unwrap_or(plan.seed);
-    let chosen = args.chosen(&plan)?;
-    plan.lasting = args.lasting(&chosen)?;
+    // Mistakes in the arguments are reported before a cluster that does not answer.
+    args.lasting(&args.chosen(&plan)?)?;
     args.check_outputs()?;
+    let target = plan.target.clone();
+    let refused = |error| drive::failure(&target, error);
+    block_on(async { plan.measure_target().await.map_err(refused) })?;
+    let chosen = args.chosen(&plan)?;
+    chosen
+        .iter()
+        .try_for_each(|scenario| scenario.check(&plan))
+        .map_err(refused)?;
+    plan.lasting = args.lasting(&chosen)?;
     // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
     drop(sweep(&user_dirs()));
     // With `--bootstrap`, the disks of the brokers cannot be measured.
@@ -52,8 +60,28 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(drive::drive(printer, args, plan, chosen))
 }
 
-fn engine(args: &Args) -> Result<Engine, Failure> {
-    let name = args.engine.engine.as_deref();
+fn settings(args: &Args, plan: &RunPlan) -> Result<Settings, Failure> {
+    match &plan.target {
+        Target::Fresh(_) => args.options.settings(&plan.engine, None),
+        Target::Foreign(..) => args
+            .options
+            .refuse_unmet(None)
+            .map(|()| Settings::default()),
+        Target::Named(name) => {
+            let spec = locate(&user_dirs(), name)?;
+            args.options.refuse_unmet(Some(&spec))?;
+            // Only the settings of another engine can allow a loss.
+            Ok(if spec.engine.is_own() {
+                Settings::default()
+            } else {
+                spec.settings
+            })
+        }
+    }
+}
+
+fn engine(printer: &Printer, args: &Args) -> Result<Engine, Failure> {
+    let name = args.options.engine.engine.as_deref();
     if let Some(cluster) = &args.cluster {
         let engine = locate(&user_dirs(), cluster)?.engine;
         if let Some(name) = name
@@ -68,7 +96,7 @@ fn engine(args: &Args) -> Result<Engine, Failure> {
         return Ok(engine);
     }
     if args.bootstrap.is_none() {
-        return Ok(args.engine.installed()?.unwrap_or_default());
+        return Ok(args.options.engine.installed(printer)?.unwrap_or_default());
     }
     let default = if args.fault_commands.is_some() {
         "kafka"
@@ -78,12 +106,14 @@ fn engine(args: &Args) -> Result<Engine, Failure> {
     engine::remote(name.unwrap_or(default))
 }
 
-async fn target(printer: &Printer, args: &Args) -> Result<Target, Failure> {
+async fn target(printer: &Printer, args: &Args, engine: &Engine) -> Result<Target, Failure> {
     if let Some(name) = &args.cluster {
         return Ok(Target::Named(name.clone()));
     }
     let Some(list) = &args.bootstrap else {
-        return Ok(Target::Fresh(args.nodes));
+        return Ok(Target::Fresh(
+            args.options.nodes.unwrap_or_else(|| engine.default_nodes()),
+        ));
     };
     let addrs = bootstrap::parse(list).await;
     let addrs = addrs.map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;

@@ -6,10 +6,11 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsResponse, MetadataResponse, RequestKind, ResponseKind,
+    ApiVersionsResponse, BrokerId, CreateTopicsResponse, MetadataResponse, RequestKind,
+    ResponseKind,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::model::NodeId;
@@ -17,17 +18,22 @@ use crate::protocol::frame::{decode_request, encode_response};
 
 const SOON: Duration = Duration::from_secs(5);
 
-/// Sends `reply`'s response to one request.
+/// Answers ApiVersions, and sends `reply`'s response to the next request.
 async fn serve(listener: TcpListener, reply: impl FnOnce(RequestKind) -> ResponseKind) {
     let (mut stream, _) = listener.accept().await.unwrap();
+    answer(&mut stream, |_| ApiVersionsResponse::default().into()).await;
+    answer(&mut stream, reply).await;
+    // Keeps the connection open until the client closes it.
+    let _ = stream.read(&mut [0]).await;
+}
+
+async fn answer(stream: &mut TcpStream, reply: impl FnOnce(RequestKind) -> ResponseKind) {
     let length = stream.read_i32().await.unwrap();
     let mut frame = BytesMut::zeroed(usize::try_from(length).unwrap());
     stream.read_exact(&mut frame).await.unwrap();
     let request = decode_request(frame.freeze()).unwrap();
     let answer: Bytes = encode_response(&request.head, &reply(request.body)).unwrap();
     stream.write_all(&answer).await.unwrap();
-    // Keeps the connection open until the client closes it.
-    let _ = stream.read(&mut [0]).await;
 }
 
 async fn listen() -> (TcpListener, SocketAddr) {

@@ -1,7 +1,9 @@
 //! Tests the connection against a peer whose bytes the test writes.
 
 use bytes::BufMut;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, DeleteTopicsRequest,
+};
 use kafka_protocol::protocol::Encodable;
 use tokio::net::TcpListener;
 
@@ -169,4 +171,47 @@ async fn nobody_there_is_a_refusal() {
     drop(listener);
     let refused = Connection::connect(addr, SOON).await.unwrap_err();
     assert!(matches!(refused, ClientError::Refused { .. }));
+}
+
+/// Opens a connection to a broker that knows only version 0 of ApiVersions, and offers DeleteTopics up to
+/// version 3. Returns the version in which the client then sends DeleteTopics.
+async fn negotiated(profile: BrokerProfile) -> i16 {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addr = listener.local_addr().unwrap();
+    profile.register(addr);
+    let broker = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let offered = ApiVersion::default()
+            .with_api_key(ApiKey::DeleteTopics as i16)
+            .with_max_version(3);
+        for (version, code) in [(3, 35), (0, 0)] {
+            let (_, asked, correlation) = request(&mut stream).await;
+            assert_eq!(asked, version);
+            let mut body = BytesMut::new();
+            body.put_i32(correlation);
+            let response = ApiVersionsResponse::default().with_api_keys(vec![offered.clone()]);
+            response.with_error_code(code).encode(&mut body, 0).unwrap();
+            stream.write_i32(body.len() as i32).await.unwrap();
+            stream.write_all(&body).await.unwrap();
+        }
+        stream
+    };
+    let (connection, mut stream) = tokio::join!(Connection::open(addr, SOON), broker);
+    BrokerProfile::default().register(addr);
+    let connection = connection.unwrap();
+    let _pending = connection
+        .send(DeleteTopicsRequest::default())
+        .await
+        .unwrap();
+    request(&mut stream).await.1
+}
+
+#[tokio::test]
+async fn a_request_gets_the_highest_version_that_the_broker_and_its_profile_allow() {
+    assert_eq!(negotiated(BrokerProfile::default()).await, 3);
+    let capped = BrokerProfile {
+        max_versions: [(ApiKey::DeleteTopics as i16, 2)].into(),
+        identity: None,
+    };
+    assert_eq!(negotiated(capped).await, 2);
 }

@@ -73,6 +73,13 @@ impl Brokers {
         asked.0
     }
 
+    /// All addresses. Each call begins with the next one.
+    pub fn in_turn(&mut self) -> Vec<SocketAddr> {
+        let all = self.turn.iter().map(|(addr, _)| *addr).collect();
+        self.next_to_ask(Instant::now());
+        all
+    }
+
     pub fn suspect(&mut self, broker: NodeId, now: Instant) {
         if let Some(addr) = self.known.get(&broker).map(|known| known.addr) {
             self.suspect_addr(addr, now);

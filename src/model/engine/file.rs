@@ -1,14 +1,16 @@
 //! The format of an engine file. `docs/engines.md` explains each key.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
+use kafka_protocol::messages::ApiKey;
 use nix::sys::signal::Signal;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
-use crate::model::defaults::{ENGINE_LIMIT, MAX_NODES};
+use crate::model::defaults::{ENGINE_LIMIT, ENGINE_REQUEST_TIMEOUT, MAX_NODES, STOP_GRACE};
 use crate::model::template::{LineError, Template, parse_toml, time_limit};
 use crate::model::{Invariant, Service};
 
@@ -35,6 +37,14 @@ pub struct EngineFile {
     #[serde(deserialize_with = "not_empty")]
     pub command: Vec<Template>,
     pub memory: Option<String>,
+    /// The most nodes that a cluster of this engine can have.
+    pub max_nodes: Option<NonZeroU16>,
+    /// The ports that the engine binds on all addresses, whatever its configuration says.
+    #[serde(default)]
+    pub open_ports: Vec<Spanned<Service>>,
+    /// By API key: the highest version that works, if the engine offers higher ones.
+    #[serde(default, deserialize_with = "versions_by_api_key")]
+    pub max_versions: BTreeMap<i16, i16>,
     pub bin: Option<ProgramLookup>,
     pub home: Option<HomeLookup>,
     pub format: Option<FormatStep>,
@@ -170,6 +180,12 @@ pub struct Limits {
     pub outage: Duration,
     #[serde(deserialize_with = "time_limit")]
     pub stop: Duration,
+    /// Like `stop`, when all nodes stop at once.
+    #[serde(deserialize_with = "time_limit")]
+    pub down: Duration,
+    /// How long the clients of a scenario wait for a response before they try another broker.
+    #[serde(deserialize_with = "time_limit")]
+    pub request: Duration,
 }
 
 impl Default for Limits {
@@ -178,6 +194,8 @@ impl Default for Limits {
             progress: ENGINE_LIMIT,
             outage: ENGINE_LIMIT,
             stop: ENGINE_LIMIT,
+            down: STOP_GRACE,
+            request: ENGINE_REQUEST_TIMEOUT,
         }
     }
 }
@@ -186,6 +204,22 @@ fn signal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Signal, D::Error
     let name = String::deserialize(deserializer)?;
     let unknown = |_| D::Error::custom(format!("{name:?} is not a signal such as SIGTERM"));
     name.parse().map_err(unknown)
+}
+
+fn versions_by_api_key<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<i16, i16>, D::Error> {
+    let by_name = BTreeMap::<String, u8>::deserialize(deserializer)?.into_iter();
+    let by_key = by_name.map(|(name, version)| {
+        let key = ApiKey::iter().find(|key| format!("{key:?}") == name);
+        let unknown = || {
+            D::Error::custom(format!(
+                "{name:?} is not a Kafka API such as FindCoordinator"
+            ))
+        };
+        Ok((key.ok_or_else(unknown)? as i16, version.into()))
+    });
+    by_key.collect()
 }
 
 fn not_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
@@ -261,7 +295,9 @@ impl EngineFile {
             return Err(LineError::at(text, port.span().start, message));
         }
         let relayed = self.links.iter().flat_map(|links| &links.ports);
-        let mut named = relayed.chain(self.ready.http.iter().map(|http| &http.port));
+        let mut named = relayed
+            .chain(self.ready.http.iter().map(|http| &http.port))
+            .chain(&self.open_ports);
         if let Some(port) = named.find(|port| !self.has_port(*port.get_ref())) {
             let message = format!("no command, file or variable uses {{{}}}", port.get_ref());
             return Err(LineError::at(text, port.span().start, message));
@@ -290,6 +326,7 @@ mod tests {
             ("[files]\n'../a' = ''", 4, "file name"),
             ("[env]\nA = '{home}'", 4, "{home}"),
             ("[lists.a]\nseparator = ''\neach = '{a}'", 5, "{a}"),
+            ("[max_versions]\nFech = 4", 3, "not a Kafka API"),
             ("[stop]\nsignal = 'QUIT'", 4, "not a signal"),
             ("[limits]\n\nstop = '1h'", 5, "at most 5m"),
             ("[not_applicable]\nwatermark = ''", 4, "high-watermark"),

@@ -2,13 +2,14 @@
 
 mod file;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::defaults::{PROGRESS_WITHIN, STOP_GRACE};
+use super::defaults::{NODES, PROGRESS_WITHIN, READY_TIMEOUT, STOP_GRACE};
 use super::template::LineError;
 
 pub use file::{EngineFile, HomeLookup, LeaderSource, PeerProtocol, ProgramLookup};
@@ -81,6 +82,19 @@ impl Engine {
         self.file().map_or(Self::OWN_NAME, |file| &file.name)
     }
 
+    /// The number of nodes if the user chooses none.
+    pub fn default_nodes(&self) -> u16 {
+        let most = self.file().and_then(|file| file.max_nodes);
+        most.map_or(NODES, |most| NODES.min(most.get()))
+    }
+
+    /// By API key: the highest version to send, where that is less than the engine offers.
+    pub fn max_versions(&self) -> BTreeMap<i16, i16> {
+        self.file()
+            .map(|file| file.max_versions.clone())
+            .unwrap_or_default()
+    }
+
     /// Time from the signal of `stop` to SIGKILL.
     pub fn stop_grace(&self) -> Duration {
         self.file().map_or(STOP_GRACE, |file| file.limits.stop)
@@ -90,6 +104,21 @@ impl Engine {
     pub fn progress_within(&self) -> Duration {
         self.file()
             .map_or(PROGRESS_WITHIN, |file| file.limits.progress)
+    }
+
+    /// Time from the signal of `down` to SIGKILL.
+    pub fn down_grace(&self) -> Duration {
+        self.file().map_or(STOP_GRACE, |file| file.limits.down)
+    }
+
+    /// The timeout of a request. `own` is that for our own nodes, and the lowest one.
+    pub fn request_timeout(&self, own: Duration) -> Duration {
+        self.file().map_or(own, |file| file.limits.request.max(own))
+    }
+
+    /// The time that a node may take from its start until it is ready.
+    pub fn ready_within(&self) -> Duration {
+        READY_TIMEOUT.max(self.progress_within())
     }
 
     /// The longest time for which a client may go unserved. `own` is the limit for our own nodes.
@@ -102,7 +131,6 @@ impl Engine {
         if self.file()?.links.is_none() {
             return Some("the engine has no relays, because its file has no [links]");
         }
-        // Other systems have only one loopback address.
-        (!cfg!(target_os = "linux")).then_some("the engine has relays on Linux only")
+        (!crate::platform::HAS_LOOPBACK_RANGE).then_some("the engine has relays on Linux only")
     }
 }

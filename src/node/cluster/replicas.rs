@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::Cluster;
 use crate::model::{GroupId, NodeId, TopicId};
+use crate::node::logging;
 use crate::node::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::node::partition::{Partition, PartitionApplier};
 use crate::node::raft::{
@@ -61,6 +62,7 @@ impl Cluster {
         for (group, _) in running {
             if !wanted.contains_key(&group) {
                 self.stop_replica(group).await;
+                logging::forget_partition(group);
             }
         }
         complete
@@ -127,6 +129,7 @@ impl Cluster {
         topic: &Arc<TopicImage>,
         index: u32,
     ) -> io::Result<()> {
+        logging::name_partition(id, &topic.name);
         let log = self.storage.group(id, LogKind::Records);
         let log = log.map_err(io::Error::other)?;
         let (machine, applied) = PartitionApplier::new(log.clone());

@@ -172,12 +172,15 @@ fn is_newly_elected(group: GroupId, term: u64) -> bool {
     term > 1 && since.elapsed() < LATE
 }
 
-/// Bug `consumers-starve`: whether a fetch that waits for `min_bytes` gets no records. The final
-/// reads of a scenario wait for one byte, and still get all of them.
+/// Bugs `consumers-starve` and `followers-serve-nothing`: whether a fetch that waits for `min_bytes`
+/// gets no records. The final reads of a scenario wait for one byte.
 pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
-    planted(Bug::ConsumersStarve)
-        && min_bytes > 1
-        && matches!(serving, ServingRole::Leader { epoch: 2.. })
+    match serving {
+        ServingRole::Leader { epoch } => {
+            planted(Bug::ConsumersStarve) && min_bytes > 1 && epoch >= 2
+        }
+        ServingRole::Follower { .. } => planted(Bug::FollowersServeNothing),
+    }
 }
 
 /// Bug `no-id-after-restart`: whether InitProducerId is rejected.

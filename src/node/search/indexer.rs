@@ -20,7 +20,7 @@ use super::Search;
 use super::index::{IndexError, PartitionIndex, split, subdirectories};
 use crate::model::TopicId;
 use crate::node::partition::Partition;
-use crate::node::priority::lower_priority;
+use crate::platform::lower_priority;
 
 /// How often the log is checked for new records.
 const TICK: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::results::SearchError;
-use crate::node::priority::lower_priority;
+use crate::platform::lower_priority;
 
 /// Limits and threads for searches of one `Cost`.
 pub struct SearchPool {
@@ -101,19 +101,5 @@ mod tests {
         let failed: Result<(), _> = pool.run(soon(), || panic!("a search of a test")).await;
         assert!(matches!(failed, Err(SearchError::Failed(_))), "{failed:?}");
         assert_eq!(pool.run(soon(), || Ok(1)).await, Ok(1));
-    }
-
-    #[cfg(target_os = "linux")]
-    #[tokio::test]
-    async fn only_search_threads_have_a_low_priority() {
-        let own = rustix::process::getpriority_process(None);
-        let pool = SearchPool::new(1, 2);
-        let priority = pool.run(soon(), || Ok(rustix::process::getpriority_process(None)));
-        let priority = priority.await.unwrap();
-        assert_eq!(
-            priority,
-            Ok(crate::node::priority::NICENESS.max(own.unwrap()))
-        );
-        assert_eq!(rustix::process::getpriority_process(None), own);
     }
 }

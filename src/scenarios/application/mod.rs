@@ -18,8 +18,8 @@ use tokio::time::Instant;
 
 use super::ScenarioError;
 use crate::model::ClusterSpec;
-use crate::supervisor::ClusterHandle;
 use crate::supervisor::traffic::Traffic;
+use crate::supervisor::{ClusterHandle, register_profiles};
 use report::{ApplicationReport, ClientSummary, Finding, FindingKind, Severity, moment, several};
 use rule::Rule;
 use topics::{TopicReader, Topics};
@@ -46,6 +46,7 @@ pub async fn verdict(
     spec: &ClusterSpec,
     options: &VerdictOptions,
 ) -> Result<ApplicationReport, ScenarioError> {
+    register_profiles(spec, Some(handle));
     let (reader, deadline) = (TopicReader::new(spec), Instant::now() + options.settle);
     let mut waits = !options.rules.is_empty();
     let first_ends = reader.rule_ends(&options.rules).await?;

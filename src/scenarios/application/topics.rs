@@ -75,6 +75,7 @@ pub struct TopicReader {
     /// Node 1 first.
     brokers: Vec<SocketAddr>,
     limit: Duration,
+    timeout: Duration,
 }
 
 fn text(error: impl std::fmt::Display) -> String {
@@ -123,6 +124,7 @@ impl TopicReader {
         Self {
             brokers: brokers.collect(),
             limit: spec.engine.progress_within() + spec.settings.election_delay(),
+            timeout: spec.engine.request_timeout(ANSWER_WITHIN),
         }
     }
 
@@ -171,7 +173,13 @@ impl TopicReader {
             for partition in partitions(&view) {
                 let mut log = PartitionLog::new(sides_in(rules, &view, &partition.topic));
                 if unsure.contains(&partition.topic) || !log.keys.is_empty() {
-                    read_log(self.leader(&view, &partition)?, &partition, &mut log).await?;
+                    read_log(
+                        self.leader(&view, &partition)?,
+                        &partition,
+                        &mut log,
+                        self.timeout,
+                    )
+                    .await?;
                     logs.insert(partition, log);
                 }
             }
@@ -191,7 +199,7 @@ impl TopicReader {
         let asked = self
             .brokers
             .iter()
-            .map(|broker| admin::metadata(*broker, None, ANSWER_WITHIN));
+            .map(|broker| admin::metadata(*broker, None, self.timeout));
         let views = join_all(asked).await.into_iter().flatten();
         views.reduce(newest).ok_or_else(|| "no node answers".into())
     }
@@ -215,6 +223,7 @@ impl TopicReader {
                 self.leader(view, &partition)?,
                 &partition,
                 OffsetSpec::Latest,
+                self.timeout,
             )
             .await?;
             ends.insert(partition, end);
@@ -227,8 +236,9 @@ async fn offset(
     leader: SocketAddr,
     partition: &Partition,
     which: OffsetSpec,
+    timeout: Duration,
 ) -> Result<i64, String> {
-    let admin = Admin::connect(leader, ANSWER_WITHIN).await.map_err(text)?;
+    let admin = Admin::connect(leader, timeout).await.map_err(text)?;
     admin
         .list_offset(&partition.topic, partition.index as u32, which)
         .await
@@ -241,12 +251,11 @@ async fn read_log(
     leader: SocketAddr,
     partition: &Partition,
     log: &mut PartitionLog,
+    timeout: Duration,
 ) -> Result<(), String> {
-    let mut next = offset(leader, partition, OffsetSpec::Earliest).await?;
-    let end = offset(leader, partition, OffsetSpec::Latest).await?;
-    let connection = Connection::open(leader, ANSWER_WITHIN)
-        .await
-        .map_err(text)?;
+    let mut next = offset(leader, partition, OffsetSpec::Earliest, timeout).await?;
+    let end = offset(leader, partition, OffsetSpec::Latest, timeout).await?;
+    let connection = Connection::open(leader, timeout).await.map_err(text)?;
     let (mut is_stable, mut offsets) = (true, 0);
     while next < end {
         let position = Position {
@@ -255,10 +264,7 @@ async fn read_log(
         };
         let request = fetch_request(&partition.topic, &[position], FETCH)
             .with_isolation_level(is_stable.into());
-        let answer = connection
-            .call(request, ANSWER_WITHIN)
-            .await
-            .map_err(text)?;
+        let answer = connection.call(request, timeout).await.map_err(text)?;
         let data = fetched(answer, &partition.topic, partition.index as u32)
             .map_err(ErrorCode)
             .map_err(text)?;

@@ -1,6 +1,8 @@
 //! What the verdict of each scenario needs: its evidence, its time limits, and the checks that do not
 //! apply to it. The header of the history states all of it, so the checker has nothing to infer.
 
+use std::time::Duration;
+
 use super::{Scenario, clean_startup, metadata_persistence, power_loss, retention};
 use crate::client::producer::Acks;
 use crate::model::{Engine, defaults};
@@ -87,8 +89,9 @@ impl Scenario {
             }
     }
 
-    /// The longest gaps. Another engine has one limit for all, from its file.
-    pub fn limits(self, engine: &Engine) -> GapLimits {
+    /// The longest gaps. Another engine has one limit for all, from its file. `extra_gap` is added for
+    /// a cluster that is far away.
+    pub fn limits(self, engine: &Engine, extra_gap: Duration) -> GapLimits {
         let producers = match self {
             Self::NodeFailureRecovery => defaults::FOLLOWER_OUTAGE,
             Self::LeaderFailover => defaults::FAILOVER_OUTAGE,
@@ -98,8 +101,8 @@ impl Scenario {
             _ => defaults::CLIENT_OUTAGE,
         };
         GapLimits {
-            producers: Micros::of(engine.outage(producers)),
-            consumers: Micros::of(engine.outage(defaults::CLIENT_OUTAGE)),
+            producers: Micros::of(engine.outage(producers) + extra_gap),
+            consumers: Micros::of(engine.outage(defaults::CLIENT_OUTAGE) + extra_gap),
         }
     }
 

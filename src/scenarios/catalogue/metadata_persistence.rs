@@ -4,7 +4,6 @@
 //! Between the restarts the cluster gets new writes, because a kill can only lose recent writes.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::PARTITIONS;
 use crate::client::admin::{Admin, ConfigEntry};
@@ -15,7 +14,6 @@ use crate::scenarios::workload::{LoadProfile, LoadTopic, committed_offsets};
 
 /// Before each of the two restarts the load ends. After each, topics, configs and offsets are compared.
 pub const EXPECTATIONS: u32 = 2 * (1 + 3);
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const CONFIGS: [(&str, &str); 2] = [
     ("retention.ms", "86400000"),
     ("max.message.bytes", "700000"),
@@ -121,7 +119,7 @@ async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, St
         .values()
         .next()
         .ok_or("there are no nodes")?;
-    let admin = Admin::connect(addr, ANSWER_WITHIN).await;
+    let admin = Admin::connect(addr, run.timeout()).await;
     let admin = admin.map_err(|error| error.to_string())?;
     let mut configs = BTreeMap::new();
     for topic in &run.topics {

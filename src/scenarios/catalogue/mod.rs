@@ -194,6 +194,9 @@ impl Scenario {
                 return Some(why);
             }
         }
+        if self.injects_faults() && plan.nodes.is_some_and(|nodes| nodes < 3) {
+            return Some("it needs at least three nodes to keep a majority without one");
+        }
         if self.needs_own_cluster() && !matches!(plan.target, Target::Fresh(_)) {
             return Some("it needs a new cluster");
         }
@@ -228,19 +231,11 @@ impl Scenario {
         }
     }
 
-    /// Checks that the scenario can run with this plan and this number of nodes.
-    pub fn check(self, plan: &RunPlan, nodes: usize) -> Result<(), ScenarioError> {
-        let name = self.name();
-        if let Some(why) = self.obstacle(plan) {
-            return Err(ScenarioError::Unsupported(format!(
-                "{name} cannot run: {why}"
-            )));
-        }
-        if self.injects_faults() && nodes < 3 {
-            let why = format!("{name} needs at least three nodes to keep a majority without one");
-            return Err(ScenarioError::Unsupported(why));
-        }
-        Ok(())
+    /// Checks that the scenario can run with this plan.
+    pub fn check(self, plan: &RunPlan) -> Result<(), ScenarioError> {
+        let unsupported =
+            |why| ScenarioError::Unsupported(format!("{} cannot run: {why}", self.name()));
+        self.obstacle(plan).map(unsupported).map_or(Ok(()), Err)
     }
 
     /// Runs the phases.
@@ -302,9 +297,9 @@ mod tests {
         let plan = |target| RunPlan::new(target, crate::model::Engine::Own, dirs.clone());
         let foreign = plan(Target::Foreign(Vec::new(), None));
         for scenario in Scenario::ALL {
-            let fits = scenario.check(&foreign, 3).is_ok();
+            let fits = scenario.check(&foreign).is_ok();
             assert_eq!(fits, !scenario.injects_faults(), "{scenario:?}");
-            let small = scenario.check(&plan(Target::Fresh(1)), 1).is_ok();
+            let small = scenario.check(&plan(Target::Fresh(1))).is_ok();
             assert_eq!(small, !scenario.injects_faults(), "{scenario:?}");
         }
     }

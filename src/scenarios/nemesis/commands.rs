@@ -18,7 +18,7 @@ use crate::client::CallError;
 use crate::client::admin::{self, Admin};
 use crate::model::defaults::FAULT_COMMAND_TIMEOUT;
 use crate::model::template::{LineError, Template, parse_toml, time_limit};
-use crate::model::{NodeId, show_duration};
+use crate::model::{Engine, NodeId, show_duration};
 use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::FaultKind;
 use crate::scenarios::machine::unnamed_file;
@@ -147,15 +147,18 @@ fn failed(command: &str, error: &impl ToString) -> ScenarioError {
 pub struct RemoteNodes {
     commands: Arc<FaultCommands>,
     brokers: Brokers,
+    /// The timeout of a request to a broker.
+    timeout: Duration,
     /// These run the undo commands if this process is killed.
     watchers: Arc<tokio::sync::Mutex<BTreeMap<NodeId, ExitWatcher>>>,
 }
 
 impl RemoteNodes {
-    pub fn new(commands: Arc<FaultCommands>, brokers: Brokers) -> Self {
+    pub fn new(commands: Arc<FaultCommands>, brokers: Brokers, engine: &Engine) -> Self {
         Self {
             commands,
             brokers,
+            timeout: engine.request_timeout(ANSWER_WITHIN),
             watchers: Arc::default(),
         }
     }
@@ -164,7 +167,7 @@ impl RemoteNodes {
     pub async fn connect(&self, nodes: &[NodeId]) -> Result<Vec<(NodeId, Admin)>, CallError> {
         let mut connections = Vec::new();
         for node in nodes {
-            let admin = Admin::connect(self.brokers[node], ANSWER_WITHIN).await?;
+            let admin = Admin::connect(self.brokers[node], self.timeout).await?;
             admin.metadata(Some(&[])).await?;
             connections.push((*node, admin));
         }
@@ -224,7 +227,7 @@ impl RemoteNodes {
             "the broker answers again",
             self.commands.file.timeout,
             async || {
-                let view = admin::metadata(self.brokers[&node], Some(&[]), ANSWER_WITHIN).await;
+                let view = admin::metadata(self.brokers[&node], Some(&[]), self.timeout).await;
                 view.map(drop).map_err(|error| format!("{node}: {error}"))
             },
         )

@@ -19,9 +19,8 @@ use super::error::{ScenarioError, until};
 use super::history::{Event, FaultBegan, FaultEnded, FaultId, FaultKind, FaultProven, Micros};
 use super::workload::{Leaders, Recorder, RunContext};
 use crate::model::NodeId;
-use crate::supervisor::{
-    ClusterHandle, ClusterStatus, Fault, NodeAction, NodeState, NodeView, Selector,
-};
+use crate::platform::ProcessInfo;
+use crate::supervisor::{ClusterHandle, ClusterStatus, Fault, NodeAction, NodeView, Selector};
 
 pub use commands::{FaultCommands, RemoteNodes};
 pub use disk::{FileClass, has_all_classes};
@@ -421,23 +420,15 @@ pub fn gone(pid: u32, now: &NodeView) -> Result<String, String> {
     Ok(format!("{}'s process {pid} is gone: {exit}", now.name))
 }
 
-/// Proves that a process is stopped: by `/proc`, or by the supervisor's status where there is no
-/// `/proc`.
+/// Proves that a process is stopped.
 pub fn paused(pid: u32, now: &NodeView) -> Result<String, String> {
-    let state = match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
-        Ok(stat) => state_of(&stat).unwrap_or('?'),
-        Err(_no_proc) if now.state == NodeState::Paused => 'T',
-        Err(error) => return Err(format!("cannot read the state of process {pid}: {error}")),
-    };
-    match state {
-        'T' => Ok(format!("{}'s process {pid} is in state T", now.name)),
-        other => Err(format!("{}'s process {pid} is in state {other}", now.name)),
+    match ProcessInfo::of(pid) {
+        Some(process) if process.is_stopped => {
+            Ok(format!("{}'s process {pid} is in state T", now.name))
+        }
+        Some(_) => Err(format!("{}'s process {pid} is not in state T", now.name)),
+        None => Err(format!("cannot read the state of process {pid}")),
     }
-}
-
-/// The process state in `/proc/PID/stat`. It follows the name, which may contain any character.
-fn state_of(stat: &str) -> Option<char> {
-    stat.rsplit_once(") ")?.1.chars().next()
 }
 
 #[cfg(test)]
@@ -451,12 +442,5 @@ mod tests {
             edges([&[one], &[two, three]]),
             [(one, two), (two, one), (one, three), (three, one)]
         );
-    }
-
-    #[test]
-    fn a_state_is_read_behind_any_name() {
-        assert_eq!(state_of("12 (a) b) T 1 2"), Some('T'));
-        assert_eq!(state_of("12 (chronik-dev) S 1"), Some('S'));
-        assert_eq!(state_of("nothing"), None);
     }
 }

@@ -3,8 +3,9 @@
 //!
 //! Every result is shown as a word and a symbol, so that it can be read without colours.
 
-use super::model::{Conclusion, Report, ScenarioReport, SkippedScenario};
+use super::model::{Conclusion, Report, RunReport, ScenarioReport, SkippedScenario};
 use super::text::{distribution, one_line, seconds, several, title, value};
+use crate::model::Invariant;
 use crate::scenarios::catalogue::Scenario;
 use crate::scenarios::metrics::{Metric, Unit};
 
@@ -134,6 +135,8 @@ fn closing(report: &Report, conclusion: Conclusion) -> String {
 
 /// Longer reasons are cut off after this number of characters.
 const REASON: usize = 160;
+/// Number of failures that are listed below the first one.
+const MORE_FAILURES: usize = 6;
 
 fn scenario(scenario: &ScenarioReport) -> Vec<Line> {
     let conclusion = scenario.conclusion();
@@ -147,7 +150,12 @@ fn scenario(scenario: &ScenarioReport) -> Vec<Line> {
         .and(SpanStyle::Header, title(&scenario.name))
         .and(SpanStyle::Plain, format!(" ({says})"));
     let mut lines = vec![first];
-    let exceptions = scenario.reported_run().exceptions.iter();
+    let run = scenario.reported_run();
+    if conclusion != Conclusion::Pass && run.header.minimum.faults > 0 && run.faults.is_empty() {
+        lines.push(aside("no fault was injected: the run ended before it"));
+    }
+    lines.extend(other_failures(run).iter().map(|line| aside(line)));
+    let exceptions = run.exceptions.iter();
     lines.extend(exceptions.map(|exception| aside(&exception.to_string())));
     if conclusion == Conclusion::Pass {
         return lines;
@@ -158,6 +166,34 @@ fn scenario(scenario: &ScenarioReport) -> Vec<Line> {
     if conclusion == Conclusion::Fail {
         let repeat = &scenario.reported_run().header.repeat;
         lines.push(aside(&format!("repeat: {repeat}")));
+    }
+    lines
+}
+
+/// One line for each failure besides the first one.
+fn other_failures(run: &RunReport) -> Vec<String> {
+    let violations = run.check.invariants.iter().flat_map(|report| {
+        // Each expectation is about something else. The violations of an invariant are alike.
+        let is_each_shown = report.invariant == Invariant::Expectations;
+        report
+            .anomalies
+            .iter()
+            .take(if is_each_shown { usize::MAX } else { 1 })
+    });
+    let others = violations
+        .skip(1)
+        .filter(|_| run.conclusion == Conclusion::Fail);
+    let mut lines: Vec<String> = others
+        .map(|one| {
+            format!(
+                "also: {}",
+                shortened(&format!("{}: {}", one.invariant, one.what))
+            )
+        })
+        .collect();
+    if lines.len() > MORE_FAILURES {
+        let more = lines.split_off(MORE_FAILURES).len();
+        lines.push(format!("and {more} more"));
     }
     lines
 }
@@ -190,6 +226,8 @@ fn why(scenario: &ScenarioReport) -> String {
         return format!("{runs}stopped after {}", seconds(run.took));
     };
     let more = match reasons.len() - 1 {
+        // Other failures get lines of their own, and missing evidence adds nothing to a failure.
+        _ if run.conclusion == Conclusion::Fail => String::new(),
         0 => String::new(),
         more => format!("; and {more} more"),
     };

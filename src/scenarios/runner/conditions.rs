@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
 use crate::client::http;
-use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
+use crate::model::{Invariant, NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
 use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{ClientKind, TopicPartition};
 use crate::scenarios::nemesis::has_all_classes;
@@ -79,7 +79,7 @@ impl ScenarioRun {
                 partition,
             };
             until("a repaired replica is intact", self.limit(), async || {
-                let read = replica.read(0..goal, ANSWER_WITHIN).await;
+                let read = replica.read(0..goal, self.timeout()).await;
                 let intact: i64 = read.records.values.iter().map(|run| i64::from(run.2)).sum();
                 let why = read
                     .unread
@@ -287,15 +287,16 @@ impl ScenarioRun {
     /// metadata leader, a record written with acks=all can be read from every replica, and the
     /// metrics ports answer.
     ///
-    /// The topic for this test is deleted afterwards and does not appear in the history.
+    /// The topic for this test is deleted afterwards and does not appear in the history. A check that
+    /// fails is recorded, and the scenario goes on to its fault.
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
-        self.all_listed().await?;
-        self.metadata_has_leader().await?;
+        self.expect_in_time(self.all_listed().await)?;
+        self.expect_in_time(self.metadata_has_leader().await)?;
         let topic = self.create("formation", 1, &[]).await?;
-        self.serves(&topic).await?;
-        self.metrics_answer().await?;
-        self.remove(&topic).await
+        self.expect_in_time(self.serves(&topic).await)?;
+        self.expect_in_time(self.metrics_answer().await)?;
+        self.expect_in_time(self.remove(&topic).await)
     }
 
     async fn serves(&self, topic: &str) -> Result<(), ScenarioError> {
@@ -311,8 +312,17 @@ impl ScenarioRun {
             .await
         })
         .await?;
+        let file = self.plan.engine.file();
+        let is_leader_only = file.is_some_and(|file| {
+            file.not_applicable
+                .contains_key(&Invariant::ReplicasConverge)
+        });
+        let readable = partition
+            .replicas
+            .iter()
+            .filter(|node| !is_leader_only || Some(**node) == partition.leader);
         until("replicas return the record", self.limit(), async || {
-            for node in &partition.replicas {
+            for node in readable.clone() {
                 let replica = Replica {
                     context: &self.context,
                     node: *node,

@@ -83,7 +83,7 @@ impl ScenarioRun {
         let (what, mut last) = ("new clients start", String::new());
         let waited = until(what, self.limit(), async || {
             let start = brokers.values().map(async |addr| {
-                identity_from(*addr)
+                identity_from(&self.context, *addr)
                     .await
                     .map_err(|error| error.to_string())?;
                 join_new_group(recorder, *addr, &topics[0]).await

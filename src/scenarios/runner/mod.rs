@@ -33,13 +33,14 @@ use super::history::{
     EndReason, EnginePromises, Event, Expectation, Header, InapplicableInvariant, MinimumEvidence,
     RecordingError, ScenarioEnd, VERSION, millis,
 };
-use super::machine;
 use super::metrics::measure;
 use super::report::{self, Conclusion, NodeFiles, RunReport};
-use super::workload::{HistorySink, Leaders, Recorder, RunContext, SilentBrokers};
+use super::workload::{ATTEMPT_TIMEOUT, HistorySink, Leaders, Recorder, RunContext, SilentBrokers};
 use crate::client::producer::Acks;
-use crate::model::{Engine, NodeId, Settings, defaults};
-use crate::supervisor::{ControlErrorCode, NodeAction, Selector, UserDirs};
+use crate::model::{Engine, Invariant, NodeId, Settings, defaults};
+use crate::platform;
+use crate::ports::PlanPolicy;
+use crate::supervisor::{ControlError, ControlErrorCode, NodeAction, Selector, UserDirs};
 use expectations::missed_deadline;
 use target::TargetCluster;
 
@@ -59,6 +60,12 @@ pub struct RunPlan {
     pub acks: Acks,
     /// The directories that contain the user's clusters.
     pub user_dirs: UserDirs,
+    /// The number of nodes. `None` for an existing cluster, until [`Self::measure_target`] has reached it.
+    pub nodes: Option<usize>,
+    /// The round trip time to the slowest broker of an existing cluster; 0 if it is too short to matter.
+    pub round_trip: Duration,
+    /// The ports of a fresh cluster.
+    pub ports: PlanPolicy,
     /// The `--set` values for a fresh cluster.
     pub settings: Settings,
     /// Number of records to send. Scenarios with continuous load wait for this many acks in each
@@ -81,6 +88,12 @@ impl RunPlan {
     /// A plan with the defaults of `chronik-dev scenario` and a random seed.
     pub fn new(target: Target, engine: Engine, user_dirs: UserDirs) -> Self {
         Self {
+            nodes: match target {
+                Target::Fresh(nodes) => Some(nodes.into()),
+                _ => None,
+            },
+            round_trip: Duration::ZERO,
+            ports: PlanPolicy::Random,
             target,
             engine,
             user_dirs,
@@ -94,6 +107,19 @@ impl RunPlan {
             repeat: String::new(),
             keep: None,
         }
+    }
+
+    /// What the round trip time adds to the limit of a gap. After a fault, a group needs about twenty round
+    /// trips to find its coordinator, to rebalance, to fetch and to commit.
+    pub fn extra_gap(&self) -> Duration {
+        20 * self.round_trip
+    }
+
+    /// What the engine and the round trip time add to each timeout of a client. A new connection needs
+    /// four round trips until its first response.
+    fn extra_timeout(&self) -> Duration {
+        let request = self.engine.request_timeout(ATTEMPT_TIMEOUT);
+        request.saturating_sub(ATTEMPT_TIMEOUT) + 4 * self.round_trip
     }
 
     /// Why a fault may lose acked records with this engine and these settings.
@@ -153,6 +179,7 @@ pub async fn run(
 ) -> Result<RunResult, ScenarioError> {
     let began = Instant::now();
     let recorder = begin(plan, scenario).await?;
+    recorder.set_extra_timeout(plan.extra_timeout());
     let plan = &with_settings(plan, scenario);
     current_recorder.send_replace(Some(recorder.clone()));
     recorder.step("starting the cluster");
@@ -222,6 +249,11 @@ async fn clean_up(
         let failed = |error| format!("cannot save all files of the run: {error}");
         warnings.extend(kept.err().map(failed));
     }
+    if let Ok(ran) = &result
+        && let Some(full) = full_disk(&run, &ran.report)
+    {
+        result = Err(full.into());
+    }
     let closed = run.cluster.close().await;
     warnings.extend(closed.err().map(|error| error.to_string()));
     if let Err(ScenarioError::Command { why, .. }) = &mut result {
@@ -230,6 +262,17 @@ async fn clean_up(
     let mut result = result?;
     result.warnings = warnings;
     Ok(result)
+}
+
+/// The error for a run that did not pass only because it stalled, if its nodes have no space for more records.
+fn full_disk(run: &ScenarioRun, report: &RunReport) -> Option<ControlError> {
+    let is_wait = |invariant| matches!(invariant, Invariant::Progress | Invariant::Expectations);
+    let is_stalled = matches!(report.conclusion, Conclusion::Fail | Conclusion::Unknown)
+        && report.check.violations().all(|one| is_wait(one.invariant));
+    let dir = run.cluster.handle.as_ref().filter(|_| is_stalled)?.dir();
+    Some(ControlError::unusable_directory(
+        &dir.check_space(defaults::LOW_DISK_SPACE).err()?,
+    ))
 }
 
 /// Copies the nodes' logs. If the run did not pass, kills the nodes and copies their data, too.
@@ -278,7 +321,10 @@ fn sealing(plan: &RunPlan, scenario: Scenario) -> u64 {
 
 async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioError> {
     let nodes = target::nodes(plan).await?;
-    scenario.check(plan, nodes.len())?;
+    scenario.check(&RunPlan {
+        nodes: Some(nodes.len()),
+        ..plan.clone()
+    })?;
     let settings = [
         ("messages", plan.messages.to_string()),
         ("size", plan.size.to_string()),
@@ -308,7 +354,7 @@ async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioE
             ..scenario.minimum_evidence(nodes.len(), plan)
         },
         engine: plan.promises(),
-        limits: Some(scenario.limits(&plan.engine)),
+        limits: Some(scenario.limits(&plan.engine, plan.extra_gap())),
         skipped: scenario.not_applicable(&plan.target, nodes.len()),
         nodes,
         settings: settings.chain(set).collect(),
@@ -323,12 +369,14 @@ async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioE
     Ok(Recorder::begin(sink, header).map_err(RecordingError::Write)?)
 }
 
-/// The time of a synced write and the load average, if known. They can explain slow results.
+/// The time of a synced write, the load average and the round trip time, if known. They can explain slow results.
 fn machine(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
     let sync = plan.sync_p50;
     let sync = sync.map(|sync| ("sync_p50_ms", format!("{:.3}", millis(sync))));
-    let load = machine::load_average().map(|load| ("load_average", format!("{load:.2}")));
-    sync.into_iter().chain(load)
+    let load = platform::load_average().map(|load| ("load_average", format!("{load:.2}")));
+    let round_trip = Some(plan.round_trip).filter(|time| !time.is_zero());
+    let round_trip = round_trip.map(|time| ("round_trip_ms", format!("{:.0}", millis(time))));
+    sync.into_iter().chain(load).chain(round_trip)
 }
 
 fn context(

@@ -15,7 +15,8 @@ use crate::client::admin::{self, ClusterView};
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{
-    Event, FaultId, Healed, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark, TopicPartition,
+    Event, FaultId, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
+    TopicPartition,
 };
 use crate::scenarios::metrics::REJOINED;
 use crate::scenarios::nemesis::{Injector, Nemesis, RemoteNodes};
@@ -67,6 +68,7 @@ impl ScenarioRun {
             Target::Foreign(_, Some(commands)) => Some(Injector::Commands(RemoteNodes::new(
                 commands.clone(),
                 context.brokers.clone(),
+                &plan.engine,
             ))),
             _ => handle.map(Injector::Supervisor),
         };
@@ -88,7 +90,12 @@ impl ScenarioRun {
 
     /// The cluster must make progress within this time whenever a quorum can communicate.
     pub fn limit(&self) -> Duration {
-        self.plan.engine.progress_within()
+        self.plan.engine.progress_within() + 2 * self.plan.extra_gap()
+    }
+
+    /// The timeout of a request that is not part of the load.
+    pub fn timeout(&self) -> Duration {
+        self.context.recorder.timeout(ANSWER_WITHIN)
     }
 
     pub fn nodes(&self) -> Vec<NodeId> {
@@ -166,7 +173,7 @@ impl ScenarioRun {
     /// Asks every node for its current metadata.
     pub async fn views(&self) -> Result<Vec<(NodeId, ClusterView)>, String> {
         let views = self.context.brokers.iter().map(async |(node, addr)| {
-            let view = admin::metadata(*addr, None, ANSWER_WITHIN).await;
+            let view = admin::metadata(*addr, None, self.timeout()).await;
             let view = view.map_err(|error| format!("{node}: {error}"))?;
             Ok::<_, String>((*node, view))
         });
@@ -180,10 +187,11 @@ impl ScenarioRun {
         self.record(Event::Phase(PhaseMark { at, phase, quorum }));
     }
 
-    /// Waits until all clients are served, before the first fault.
+    /// Waits until all clients are served, before the first fault. If they are not, the fault follows
+    /// anyway.
     pub async fn before(&self) -> Result<(), ScenarioError> {
         self.phase(Phase::Before, true);
-        self.acks("load before the fault").await
+        self.expect_in_time(self.acks("load before the fault").await)
     }
 
     /// Records that all faults are healed, starts new clients and a rebalance, waits for acks, and
@@ -277,15 +285,28 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until every partition of a topic has a leader that is not in `old`.
+    /// Waits until every partition of a topic has a leader that is not in `old`, or has had one since the
+    /// last fault began: a broker on another machine may be back already, and lead again.
     pub async fn replaced(&self, topic: &LoadTopic, old: &[NodeId]) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
         until_now("new leaders are elected", self.limit(), || {
             for partition in topic.all() {
+                let has_changed = |history: &History| had_new_leader(history, partition, old);
                 match self.context.leaders.of(partition) {
                     Some(leader) if !old.contains(&leader) => {}
-                    leader => {
-                        return Err(format!("partition {} is led by {leader:?}", partition.1));
+                    _ if !self.plan.target.is_supervised()
+                        && self.context.recorder.with_history(has_changed) => {}
+                    Some(leader) => {
+                        return Err(format!(
+                            "partition {} is still led by {leader}",
+                            partition.1
+                        ));
+                    }
+                    None => {
+                        return Err(format!(
+                            "no node reports a new leader of partition {}",
+                            partition.1
+                        ));
                     }
                 }
             }
@@ -326,7 +347,7 @@ impl ScenarioRun {
         let leader = self.context.leaders.of(partition);
         let leader = leader.ok_or("no leader is known")?;
         let addr = self.context.brokers[&leader];
-        let view = admin::metadata(addr, Some(&[topic]), ANSWER_WITHIN).await;
+        let view = admin::metadata(addr, Some(&[topic]), self.timeout()).await;
         let view = view.map_err(|error| error.to_string())?;
         let found = view.topic(topic);
         let found = found.and_then(|topic| topic.partition(partition.1));
@@ -391,4 +412,20 @@ impl ScenarioRun {
         self.cluster.stop_events().await;
         abort(&mut self.delays).await;
     }
+}
+
+/// Whether a node outside `old` has led a partition in an epoch that began after the last fault.
+fn had_new_leader(history: &History, partition: TopicPartition, old: &[NodeId]) -> bool {
+    let fault = history
+        .faults
+        .last()
+        .map_or(Micros::MAX, |fault| fault.began.at);
+    let earlier = history
+        .metadata_of(partition)
+        .filter(|(response, _)| response.at < fault);
+    let epoch = earlier.map(|(_, seen)| seen.epoch).max();
+    let mut all = history.metadata_of(partition);
+    all.any(|(_, seen)| {
+        Some(seen.epoch) > epoch && seen.leader.is_some_and(|leader| !old.contains(&leader))
+    })
 }

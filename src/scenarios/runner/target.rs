@@ -4,12 +4,15 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
 use super::RunPlan;
+use crate::client::admin::Admin;
 use crate::client::bootstrap;
+use crate::client::profiles::BrokerProfile;
+use crate::model::defaults::ADAPTED_ROUND_TRIPS;
 use crate::model::{ClusterSpec, NodeId};
 use crate::scenarios::FaultCommands;
 use crate::scenarios::error::ScenarioError;
@@ -18,7 +21,7 @@ use crate::scenarios::metrics::FORMED;
 use crate::scenarios::workload::{Brokers, Recorder, brokers};
 use crate::supervisor::{
     ClusterEvent, ClusterEvents, ClusterHandle, ClusterName, ControlError, ControlErrorCode,
-    FaultGuard, LaunchRequest, Spawner, SupervisorProcess, launch, locate,
+    FaultGuard, LaunchRequest, Spawner, SupervisorProcess, launch, locate, register_profiles,
 };
 
 /// Time limit for a running cluster to respond when the scenario connects to it.
@@ -80,6 +83,52 @@ pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
     }
 }
 
+impl RunPlan {
+    /// Counts the nodes of an existing cluster, and measures its round trip time.
+    pub async fn measure_target(&mut self) -> Result<(), ScenarioError> {
+        let brokers: Vec<SocketAddr> = match &self.target {
+            Target::Fresh(_) => return Ok(()),
+            Target::Named(name) => {
+                ClusterHandle::connect(&self.user_dirs, name).await?;
+                let spec = locate(&self.user_dirs, name)?;
+                register_profiles(&spec, None);
+                spec.node_ids()
+                    .map(|node| local(spec.advertised_port(node)))
+                    .collect()
+            }
+            Target::Foreign(addrs, _) => {
+                let profile = BrokerProfile {
+                    max_versions: self.engine.max_versions(),
+                    identity: None,
+                };
+                let register = |addr: &SocketAddr| profile.clone().register(*addr);
+                addrs.iter().for_each(register);
+                let (_, view) = bootstrap::any(addrs, ANSWER_WITHIN).await?;
+                let listed = view.brokers.iter().filter_map(|broker| broker.addr);
+                listed.inspect(register).collect()
+            }
+        };
+        self.nodes = Some(brokers.len());
+        let times = futures::future::join_all(brokers.into_iter().map(round_trip)).await;
+        let slowest = times.into_iter().flatten().max();
+        let slowest = slowest.filter(|time| time >= ADAPTED_ROUND_TRIPS.start());
+        self.round_trip = slowest.unwrap_or_default().min(*ADAPTED_ROUND_TRIPS.end());
+        Ok(())
+    }
+}
+
+/// The shortest of three round trips. `None` if the broker does not answer.
+async fn round_trip(addr: SocketAddr) -> Option<Duration> {
+    let admin = Admin::connect(addr, ANSWER_WITHIN).await.ok()?;
+    let mut shortest = Duration::MAX;
+    for _ in 0..3 {
+        let sent = Instant::now();
+        admin.metadata(Some(&[])).await.ok()?;
+        shortest = shortest.min(sent.elapsed());
+    }
+    Some(shortest)
+}
+
 impl TargetCluster {
     /// Starts the cluster or connects to it. From here on, node events are recorded.
     pub async fn open(plan: &RunPlan, recorder: &Recorder) -> Result<Self, ScenarioError> {
@@ -107,12 +156,14 @@ impl TargetCluster {
         let name = ClusterName::unique("scenario");
         let request = LaunchRequest {
             nodes: Some(nodes),
+            ports: plan.ports,
+            timeout: plan.engine.ready_within(),
             settings: plan.settings.clone(),
             engine: Some(plan.engine.clone()),
             ..LaunchRequest::ephemeral(name.clone())
         };
         let log = plan.user_dirs.open_supervisor_log(&name);
-        let log = log.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
+        let log = log.map_err(|error| ControlError::unusable_directory(&error))?;
         let refused =
             |error: std::io::Error| ControlError::of(ControlErrorCode::Precondition, &error);
         let spawner = Spawner::own().map_err(refused)?;
@@ -134,6 +185,8 @@ impl TargetCluster {
         launched: Option<SupervisorProcess>,
         recorder: &Recorder,
     ) -> Result<Self, ScenarioError> {
+        // A cluster that this process has started cannot lose its ports to another one.
+        register_profiles(spec, launched.is_none().then_some(&handle));
         let mut events = JoinSet::new();
         events.spawn(listen(handle.subscribe().await?, recorder.clone()));
         let plans = || spec.node_ids().zip(&spec.ports.0);

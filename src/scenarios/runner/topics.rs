@@ -1,7 +1,6 @@
 //! Creates and deletes the topics of a scenario.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::scenario_run::ScenarioRun;
 use crate::client::admin::NewTopic;
@@ -10,9 +9,6 @@ use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::{Event, Topic, TopicDeleted};
 use crate::scenarios::workload::LoadTopic;
-
-/// Timeout for creating or deleting a topic on a busy machine.
-const CREATED_WITHIN: Duration = Duration::from_secs(10);
 
 impl ScenarioRun {
     /// Creates a topic and waits until every node reports its leaders and all replicas are in sync.
@@ -67,7 +63,7 @@ impl ScenarioRun {
             configs: configs.iter().map(own).collect(),
         };
         let addrs: Vec<_> = self.context.brokers.values().copied().collect();
-        let controller = bootstrap::controller(&addrs, CREATED_WITHIN).await?;
+        let controller = bootstrap::controller(&addrs, self.limit()).await?;
         controller.create_topic(topic).await?;
         Ok(name)
     }
@@ -122,8 +118,8 @@ impl ScenarioRun {
     /// an earlier request may have deleted it.
     async fn ask_to_delete(&self, name: &str) -> Result<(), ScenarioError> {
         let addrs: Vec<_> = self.context.brokers.values().copied().collect();
-        until("a topic is deleted", CREATED_WITHIN, async || {
-            let controller = bootstrap::controller(&addrs, CREATED_WITHIN).await;
+        until("a topic is deleted", self.limit(), async || {
+            let controller = bootstrap::controller(&addrs, self.limit()).await;
             let controller = controller.map_err(|error| error.to_string())?;
             match controller.delete_topic(name).await {
                 Err(error) if error.code() != Some(ErrorCode::UNKNOWN_TOPIC) => {
@@ -136,15 +132,11 @@ impl ScenarioRun {
     }
 
     async fn unlisted(&self, name: &str) -> Result<(), ScenarioError> {
-        until(
-            "no node lists a deleted topic",
-            CREATED_WITHIN,
-            async || {
-                let views = self.views().await?;
-                let found = views.iter().find(|(_, view)| view.topic(name).is_some());
-                found.map_or(Ok(()), |(node, _)| Err(format!("{node} lists {name}")))
-            },
-        )
+        until("no node lists a deleted topic", self.limit(), async || {
+            let views = self.views().await?;
+            let found = views.iter().find(|(_, view)| view.topic(name).is_some());
+            found.map_or(Ok(()), |(node, _)| Err(format!("{node} lists {name}")))
+        })
         .await
     }
 
@@ -154,7 +146,7 @@ impl ScenarioRun {
         let addrs: Vec<_> = self.context.brokers.values().copied().collect();
         for topic in self.topics_left() {
             let deleted = async {
-                let controller = bootstrap::controller(&addrs, CREATED_WITHIN).await?;
+                let controller = bootstrap::controller(&addrs, self.limit()).await?;
                 controller.delete_topic(&topic.name).await?;
                 Ok::<_, ScenarioError>(())
             };

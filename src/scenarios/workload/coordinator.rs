@@ -55,8 +55,9 @@ impl CoordinatorClient {
     ) -> FinalAnswer<R::Answer> {
         let mut is_repeated = false;
         loop {
+            let timeout = self.context.recorder.timeout(ANSWER_WITHIN);
             if let Ok((broker, connection)) = self.connection().await {
-                let answer = connection.call(request.clone(), ANSWER_WITHIN).await;
+                let answer = connection.call(request.clone(), timeout).await;
                 let known = answer.map(|answer| (code(&answer), answer));
                 match known {
                     Ok((code, _)) if WAITS.contains(&code) => {}
@@ -94,12 +95,12 @@ impl CoordinatorClient {
     async fn connection(&mut self) -> Result<(NodeId, &Connection), CallError> {
         if self.connected.is_none() {
             self.attempts += 1;
+            let timeout = self.context.recorder.timeout(ANSWER_WITHIN);
             let brokers = &self.context.brokers;
             let next = brokers.values().nth(self.attempts % brokers.len());
-            let admin =
-                Admin::connect(*next.expect("a cluster has a broker"), ANSWER_WITHIN).await?;
+            let admin = Admin::connect(*next.expect("a cluster has a broker"), timeout).await?;
             let found = admin.find_coordinator(self.of, &self.key).await?;
-            let connection = Connection::open(found.addr, ANSWER_WITHIN).await?;
+            let connection = Connection::open(found.addr, timeout).await?;
             self.connected = Some((found.node, connection));
         }
         let (node, connection) = self.connected.as_ref().expect("it is connected now");

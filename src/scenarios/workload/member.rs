@@ -146,6 +146,7 @@ impl Member {
         let membership = self.membership.clone();
         let timeouts = MemberTimeouts {
             answer: self.context.recorder.timeout(TIMEOUTS.answer),
+            join: self.context.recorder.timeout(TIMEOUTS.join),
             ..TIMEOUTS
         };
         let found = group::Member::find(*addr, &self.group, membership, timeouts).await;
@@ -400,17 +401,18 @@ pub async fn committed_offsets(
 ) -> Result<Vec<CommittedOffset>, String> {
     let group = group_of(topic);
     let failed = |error: &dyn std::error::Error| error.to_string();
-    let admin = Admin::connect(broker, ANSWER_WITHIN).await;
+    let timeout = recorder.timeout(ANSWER_WITHIN);
+    let admin = Admin::connect(broker, timeout).await;
     let admin = admin.map_err(|error| failed(&error))?;
     let found = admin.find_coordinator(CoordinatorOf::Group, &group).await;
     let found = found.map_err(|error| failed(&error))?;
-    let coordinator = Connection::open(found.addr, ANSWER_WITHIN).await;
+    let coordinator = Connection::open(found.addr, timeout).await;
     let coordinator = coordinator.map_err(|error| failed(&error))?;
     let partitions: Vec<u32> = (0..topic.partitions).collect();
     // The markers of a committed transaction follow later. Until then, its offsets are not returned.
     let request = offsets::question(&group, &topic.name, &partitions).with_require_stable(true);
     let (client, sent) = (recorder.next_client(), recorder.now());
-    let answer = coordinator.call(request, ANSWER_WITHIN).await;
+    let answer = coordinator.call(request, timeout).await;
     let answer = answer.map_err(|error| failed(&error))?;
     let answered = recorder.now();
     let offsets =

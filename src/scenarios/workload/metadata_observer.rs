@@ -52,7 +52,7 @@ impl MetadataObserver {
     async fn ask(&self, admin: Option<Admin>) -> Result<(Admin, MetadataSeen), CallError> {
         let admin = match admin {
             Some(admin) => admin,
-            None => Admin::connect(self.addr, ANSWER_WITHIN).await?,
+            None => Admin::connect(self.addr, self.context.recorder.timeout(ANSWER_WITHIN)).await?,
         };
         let view = admin.metadata(None).await?;
         self.note_leaders(&view);
@@ -122,7 +122,8 @@ impl Leaders {
     pub fn note(&self, partition: TopicPartition, epoch: i32, leader: NodeId) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = table.entry(partition).or_insert((epoch, Some(leader)));
-        if epoch > known.0 {
+        // The epoch is -1 if the broker does not report it.
+        if epoch > known.0 || known.0 < 0 {
             *known = (epoch, Some(leader));
         }
     }

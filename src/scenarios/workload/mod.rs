@@ -13,6 +13,7 @@ mod attributes;
 mod consumer;
 mod contents;
 mod coordinator;
+mod identity;
 mod member;
 mod metadata_observer;
 mod outcome;
@@ -36,29 +37,28 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 
-use super::error::{ScenarioError, until};
+use super::error::ScenarioError;
 use super::history::{History, LoadClient, TopicPartition, ValueHeader, ValueId, topic_hash};
-use crate::client::admin::{Admin, ProducerIdentity};
 use crate::client::producer::Acks;
-use crate::client::{CallError, ClientError};
 use crate::model::NodeId;
-use crate::model::defaults::PROGRESS_WITHIN;
 use consumer::Cursor;
+use identity::identity;
 use member::Member;
 use metadata_observer::MetadataObserver;
 use pace::{LoadRate, LoadState};
 use partition_producer::{BrokerChoice, LoadConfig, PartitionProducer, Producer, ProducerOptions};
 use processor::{KeepOpen, Processor};
-use route::{ATTEMPT_TIMEOUT, BrokerRotation};
+use route::BrokerRotation;
 use session::ProcessorConfig;
 use spans::ClientSpans;
 
 pub use contents::{AbortedBatches, fetched};
+pub use identity::identity_from;
 pub use member::{committed_offsets, group_of, join_new_group};
 pub use metadata_observer::{Leaders, seen as metadata_seen};
 pub use recorder::{HistorySink, ProgressSnapshot, Recorder};
 pub use replica::{Replica, write_probe};
-pub use route::{Brokers, SilentBrokers};
+pub use route::{ATTEMPT_TIMEOUT, Brokers, SilentBrokers};
 pub use searcher::Searcher;
 
 const MEMBERS: usize = 2;
@@ -95,7 +95,10 @@ pub struct RunContext {
 
 impl RunContext {
     fn route(&self, first: Option<NodeId>, base: u32) -> BrokerRotation {
-        BrokerRotation::new(Arc::clone(&self.brokers), self.silent.clone(), first, base)
+        let mut route =
+            BrokerRotation::new(Arc::clone(&self.brokers), self.silent.clone(), first, base);
+        route.connect_within = self.recorder.timeout(ATTEMPT_TIMEOUT);
+        route
     }
 }
 
@@ -461,36 +464,6 @@ fn pace(per_second: f64, most: u64) -> LoadRate {
 fn holds(context: &RunContext, partition: TopicPartition, node: NodeId) -> bool {
     let holds = |history: &History| history.replicas_of(partition).contains(&node);
     context.recorder.with_history(holds)
-}
-
-/// A new producer id from the first broker that returns one. Apache Kafka rejects the first request
-/// to each broker, while the broker gets a block of ids.
-async fn identity(context: &RunContext) -> Result<ProducerIdentity, ScenarioError> {
-    let mut brokers = context
-        .brokers
-        .values()
-        .copied()
-        .collect::<Vec<_>>()
-        .into_iter()
-        .cycle();
-    until(
-        "a broker returns a producer id",
-        PROGRESS_WITHIN,
-        async move || {
-            let addr = brokers.next().ok_or("there are no brokers")?;
-            identity_from(addr).await.map_err(|error| error.to_string())
-        },
-    )
-    .await
-}
-
-pub async fn identity_from(addr: SocketAddr) -> Result<ProducerIdentity, CallError> {
-    let admin = Admin::connect(addr, ANSWER_WITHIN).await?;
-    let identity = admin.init_producer_id().await?;
-    if identity.id < 0 || identity.epoch < 0 {
-        return Err(ClientError::malformed(addr, "a negative producer id or epoch").into());
-    }
-    Ok(identity)
 }
 
 pub fn brokers(nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>) -> Brokers {

@@ -98,7 +98,12 @@ impl Output {
 
     fn request(&self, batch: Bytes) -> ProduceRequest {
         let batches = [(self.partition.1, batch)];
-        produce_request(&self.config.output.name, batches, Acks::All, ANSWER_WITHIN)
+        produce_request(
+            &self.config.output.name,
+            batches,
+            Acks::All,
+            self.config.context.recorder.timeout(ANSWER_WITHIN),
+        )
     }
 
     /// Sends a batch once. Also returns the error code. Returns `None` if there was no connection.
@@ -132,7 +137,10 @@ impl Output {
             },
         };
         let mut pending = PendingEntry::new(&context.recorder, attempt);
-        let answer = line.connection.call(request, ANSWER_WITHIN).await;
+        let answer = line
+            .connection
+            .call(request, context.recorder.timeout(ANSWER_WITHIN))
+            .await;
         let (outcome, decision) =
             outcome::classify(&answer, &self.config.output.name, self.partition.1);
         (pending.entry.answered, pending.entry.outcome) = (context.recorder.now(), outcome);

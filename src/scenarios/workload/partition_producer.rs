@@ -349,7 +349,7 @@ impl PartitionProducer {
         };
         let addr = line.connection.addr();
         let asked = async {
-            Admin::connect(addr, ATTEMPT_TIMEOUT)
+            Admin::connect(addr, self.config.recorder.timeout(ATTEMPT_TIMEOUT))
                 .await?
                 .init_producer_id()
                 .await

@@ -36,6 +36,8 @@ struct RecorderState {
     step: String,
     /// What the current delays of the machine add to the timeouts of clients.
     slowdown: Duration,
+    /// What a slower engine, or the distance to the cluster, adds to them.
+    extra_timeout: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +56,7 @@ impl Recorder {
             failure: None,
             step: String::from("starting"),
             slowdown: Duration::ZERO,
+            extra_timeout: Duration::ZERO,
         };
         Ok(Self(Arc::new(SharedRecorder {
             began: Instant::now(),
@@ -75,10 +78,15 @@ impl Recorder {
         Micros::of(moment.saturating_duration_since(self.0.began))
     }
 
-    /// A client's timeout, extended by the current delays of the machine. Without that, clients on a
-    /// busy machine would give up on every response, and cause the gaps that they measure.
+    /// A client's timeout, extended for the cluster and by the current delays of the machine. Without
+    /// that, clients would give up on every response, and cause the gaps that they measure.
     pub fn timeout(&self, plain: Duration) -> Duration {
-        plain + self.state().slowdown
+        let state = self.state();
+        plain + state.extra_timeout + state.slowdown
+    }
+
+    pub fn set_extra_timeout(&self, extra_timeout: Duration) {
+        self.state().extra_timeout = extra_timeout;
     }
 
     pub fn set_slowdown(&self, slowdown: Duration) {

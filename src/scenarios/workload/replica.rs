@@ -104,7 +104,10 @@ impl Replica<'_> {
         let connection = dial(self.context, self.node).await?;
         let sent = self.context.recorder.now();
         let answer = connection
-            .call(self.request(start, SMALL_FETCH), ANSWER_WITHIN)
+            .call(
+                self.request(start, SMALL_FETCH),
+                self.context.recorder.timeout(ANSWER_WITHIN),
+            )
             .await;
         let answer = answer.map_err(|error| error.to_string())?;
         let data = fetched(answer, self.topic, self.partition.1)
@@ -206,7 +209,9 @@ impl ReplicaReadState {
         let request = replica.request(from, FETCH);
         let request = request.with_isolation_level(self.isolation_level);
         let sent = replica.context.recorder.now();
-        let answer = connection.call(request, ANSWER_WITHIN).await;
+        let answer = connection
+            .call(request, replica.context.recorder.timeout(ANSWER_WITHIN))
+            .await;
         let answer = answer.map_err(|error| error.to_string())?;
         self.connection = Some(connection);
         let data = fetched(answer, replica.topic, replica.partition.1).map_err(|code| {
@@ -241,7 +246,7 @@ fn append(all: &mut Records, more: &Records) {
 async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, String> {
     let addr = context.brokers.get(&node).copied();
     let addr = addr.ok_or_else(|| format!("{node} is not a known broker"))?;
-    let dialled = Connection::open(addr, ANSWER_WITHIN).await;
+    let dialled = Connection::open(addr, context.recorder.timeout(ANSWER_WITHIN)).await;
     dialled.map_err(|error| error.to_string())
 }
 
@@ -262,10 +267,17 @@ pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> R
         Some(&encode_value(&value_header, MIN_VALUE_LEN)),
         &[],
     );
-    let request = produce_request(topic, [(0, builder.build())], Acks::All, ANSWER_WITHIN);
+    let request = produce_request(
+        topic,
+        [(0, builder.build())],
+        Acks::All,
+        context.recorder.timeout(ANSWER_WITHIN),
+    );
     let connection = dial(context, leader).await;
     let connection = connection.map_err(|error| format!("{leader}: {error}"))?;
-    let answer = connection.call(request, ANSWER_WITHIN).await;
+    let answer = connection
+        .call(request, context.recorder.timeout(ANSWER_WITHIN))
+        .await;
     let answer = answer.map_err(|error| format!("{leader}: {error}"))?;
     match produced(&answer, topic, 0) {
         Some((0, _)) => Ok(()),

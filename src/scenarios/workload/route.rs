@@ -64,6 +64,7 @@ pub struct BrokerRotation {
     at: NodeId,
     lines: BTreeMap<NodeId, NumberedConnection>,
     silent: SilentBrokers,
+    pub connect_within: Duration,
     dialled: u32,
     /// The number of this partition's first connection, minus 1. Connections for other partitions
     /// of the client have other numbers.
@@ -80,6 +81,7 @@ impl BrokerRotation {
             brokers,
             lines: BTreeMap::new(),
             silent,
+            connect_within: ATTEMPT_TIMEOUT,
             dialled: 0,
             base,
         }
@@ -101,7 +103,7 @@ impl BrokerRotation {
             self.lines.remove(&at);
         }
         if !self.lines.contains_key(&at) {
-            let connection = Connection::open(self.brokers[&at], ATTEMPT_TIMEOUT).await;
+            let connection = Connection::open(self.brokers[&at], self.connect_within).await;
             let connection = connection.inspect_err(|error| self.note_failure(error))?;
             self.dialled += 1;
             let number = self.base + self.dialled;

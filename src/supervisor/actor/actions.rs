@@ -39,6 +39,8 @@ pub enum Command {
     BreakClients(ClientFault, Option<Duration>),
     /// End all network faults.
     Heal,
+    /// Resume the paused nodes, and start those that are down.
+    StartAll,
     /// Stop the cluster.
     Down,
 }
@@ -75,6 +77,17 @@ impl Supervisor {
                     && !relays.faults().is_empty()
                 {
                     relays.heal_all();
+                }
+            }
+            Command::StartAll => {
+                for action in [NodeAction::Resume, NodeAction::Start] {
+                    let fault = ProcessFault {
+                        action,
+                        until: None,
+                    };
+                    self.spec
+                        .node_ids()
+                        .try_for_each(|node| self.act(node, fault))?;
                 }
             }
             Command::Down => self.stop_all(SupervisorExit::Asked),

@@ -57,6 +57,8 @@ pub enum Event {
     Interrupt,
     /// The process that launched this supervisor has exited without sending `detach`.
     LauncherGone,
+    /// The cluster's directory, its spec or the link to it was removed.
+    DirectoryRemoved,
 }
 
 #[derive(Debug)]
@@ -66,8 +68,10 @@ pub enum NodeEvent {
     Polled(PolledState),
     /// The process printed a line on stdout that is not a node report.
     InvalidLine,
-    /// The process has stopped after SIGSTOP.
+    /// The process has stopped after SIGSTOP, from whichever sender.
     Paused,
+    /// A process that had stopped runs again.
+    Resumed,
     /// A signal could not be sent, or a pause had no effect.
     CommandFailed(String),
     /// The number of brokers in the node's Metadata response.
@@ -89,7 +93,7 @@ pub enum SupervisorExit {
     Interrupted,
     /// The nodes were already stopping, and Ctrl-C killed those that were still running.
     Killed,
-    /// The cluster did not become ready, and every node was stopped.
+    /// The cluster did not become ready or lost its directory, and every node was stopped.
     Failed(ControlError),
 }
 
@@ -155,6 +159,7 @@ impl Supervisor {
     pub fn context(&self) -> ControlContext {
         ControlContext {
             engine: self.spec.engine.clone(),
+            program: self.spawner.program().to_owned(),
             election_delay: self.spec.settings.election_delay(),
             traffic: self.client_links().map(ClientRelays::recorder),
             events: self.events.clone(),
@@ -216,6 +221,7 @@ impl Supervisor {
             }
             Event::Interrupt => self.on_interrupt(),
             Event::LauncherGone => self.stop_all(SupervisorExit::Asked),
+            Event::DirectoryRemoved => self.fail_without_directory(),
         }
     }
 

@@ -1,10 +1,13 @@
 //! Starts nodes, and handles their reports, probe results and exits.
 
+use std::path::PathBuf;
+
 use tokio::sync::{mpsc, watch};
 
 use super::node_entry::ProcessFault;
 use super::{Event, NodeEvent, Supervisor};
 use crate::model::{Engine, NodeId, NodeReport, NodeSpec, Peer};
+use crate::ports::BindError;
 use crate::supervisor::control::NodeAction;
 use crate::supervisor::control::probe;
 use crate::supervisor::engine::launch::NodeTemplates;
@@ -13,6 +16,7 @@ use crate::supervisor::event::ClusterEvent;
 use crate::supervisor::process::exit::ProcessExit;
 use crate::supervisor::process::task::{self, MAX_COMMANDS};
 use crate::supervisor::state_dir::DirectoryError;
+use crate::supervisor::status::NodeState;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
@@ -22,10 +26,17 @@ pub enum SpawnError {
         node: NodeId,
         source: DirectoryError,
     },
+    /// Another engine's reserved port can be taken while its node is down.
+    #[error("cannot start {node}, because another process listens on its port {port}")]
+    PortTaken { node: NodeId, port: u16 },
+    /// The relay for clients cannot listen.
+    #[error("cannot start the relay of {node}")]
+    Relay { node: NodeId, source: BindError },
     /// The system could not create the process.
-    #[error("cannot spawn {node}")]
+    #[error("cannot run {} for {node}", program.display())]
     Spawn {
         node: NodeId,
+        program: PathBuf,
         source: std::io::Error,
     },
 }
@@ -43,6 +54,11 @@ impl Supervisor {
 
     /// Starts a node that has no process.
     pub fn start(&mut self, node: NodeId) -> Result<(), SpawnError> {
+        // Until the new process fails to bind the port, the other one would pass for it.
+        let port = self.spec.ports.of(node).kafka;
+        if !self.spec.engine.is_own() && probe::is_listening(port) {
+            return Err(SpawnError::PortTaken { node, port });
+        }
         self.write_spec(node)?;
         self.spawn(node)
     }
@@ -75,13 +91,14 @@ impl Supervisor {
             Engine::Own => self.spawner.node(&dir.node_spec(node), log),
             Engine::External(_) => self.spawner.engine(&dir.node_spec(node), log),
         };
-        let process = process.map_err(|source| SpawnError::Spawn { node, source })?;
+        let process = process.map_err(|source| SpawnError::Spawn {
+            node,
+            program: self.spawner.program().to_owned(),
+            source,
+        })?;
         if let Some(clients) = &mut self.clients {
             let listening = clients.listen(node, self.spec.ports.of(node).kafka);
-            listening.map_err(|error| SpawnError::Spawn {
-                node,
-                source: std::io::Error::other(error),
-            })?;
+            listening.map_err(|source| SpawnError::Relay { node, source })?;
         }
         let pid = process.pid();
         let pid = pid.expect("a process that was just spawned is not reaped");
@@ -155,6 +172,13 @@ impl Supervisor {
                     self.emit(ClusterEvent::NodePaused { node: id });
                 }
             }
+            NodeEvent::Resumed => {
+                if node.state() == NodeState::Paused {
+                    node.set_paused(false);
+                    node.fault = None;
+                    self.emit(ClusterEvent::NodeResumed { node: id });
+                }
+            }
             NodeEvent::CommandFailed(reason) => {
                 // Keep the fault of a node that will be started again later (`kill --for`).
                 let kept = |fault: &ProcessFault| {
@@ -192,7 +216,7 @@ impl Supervisor {
         let node = &self.nodes[id.position()];
         // Emit nothing here while the cluster starts: `emit_waits` then reports which nodes are
         // ready, and what the others wait for.
-        if self.start.is_some() {
+        if self.start.is_some() || node.state() == NodeState::Stopping {
             return;
         }
         let reason = node.observed.not_ready.clone().unwrap_or_default();

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::node_entry::NodeEntry;
 use super::nodes::SpawnError;
 use super::{Supervisor, SupervisorExit};
+use crate::model::engine::LeaderSource;
 use crate::model::{NodeId, show_duration};
 use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
 use crate::supervisor::event::{ClusterEvent, StartPhase};
@@ -132,13 +133,16 @@ impl Supervisor {
         self.emit(ClusterEvent::Ready { status });
     }
 
-    /// Updates the metadata leader: the one with the highest term that a running node reports.
+    /// Updates the metadata leader: the one with the highest term that a running node reports, or
+    /// without terms the one that they agree on.
     fn update_leader(&mut self) {
         let can_answer = |node: &NodeEntry| node.state().can_answer();
         let running = self.nodes.iter().filter(|node| can_answer(node));
-        let newest = running
-            .filter_map(|node| node.observed.leader)
-            .max_by_key(|(_, term)| *term);
+        let reported: Vec<_> = running.filter_map(|node| node.observed.leader).collect();
+        let newest = match self.spec.engine.file().map(|file| file.ready.leader) {
+            Some(LeaderSource::Metadata) => agreed(&reported, self.nodes.len()),
+            _ => reported.into_iter().max_by_key(|(_, term)| *term),
+        };
         let leader = newest.filter(|(leader, _)| can_answer(&self.nodes[leader.position()]));
         if leader != self.leader {
             self.leader = leader;
@@ -177,8 +181,20 @@ impl Supervisor {
         } else {
             Problem::StartTimeout(first)
         };
-        let error = error.with_problem(&self.spec.name, problem);
-        self.stop_all(SupervisorExit::Failed(error));
+        self.fail(error, problem);
+    }
+
+    /// Stops a cluster whose start has failed. Of an ephemeral cluster, the logs stay.
+    fn fail(&mut self, error: ControlError, problem: Problem) {
+        let dir = self.claimed.dir();
+        let problem = if self.spec.ephemeral && dir.keep_logs().is_ok() {
+            Problem::LogsKept(dir.path().to_owned())
+        } else {
+            problem
+        };
+        self.stop_all(SupervisorExit::Failed(
+            error.with_problem(&self.spec.name, problem),
+        ));
     }
 
     /// A node exited before READY: reports how it exited and its last errors, and stops the
@@ -192,12 +208,33 @@ impl Supervisor {
         }
         let error = node.last_errors().add_to(error);
         let details = serde_json::json!({ "node": id.0, "exit": exit });
-        let error = error.with_problem(&self.spec.name, Problem::StartFailed(id));
-        self.stop_all(SupervisorExit::Failed(error.with_details(details)));
+        self.fail(error.with_details(details), Problem::StartFailed(id));
     }
 
     pub fn fail_to_spawn(&mut self, error: &SpawnError) {
         let error = ControlError::of(ControlErrorCode::Precondition, error);
         self.stop_all(SupervisorExit::Failed(error));
+    }
+}
+
+/// The leader that a majority of the nodes reports, if no node reports another one.
+fn agreed(reported: &[(NodeId, u64)], nodes: usize) -> Option<(NodeId, u64)> {
+    let first = reported.first().filter(|_| reported.len() * 2 > nodes)?;
+    reported
+        .iter()
+        .all(|other| other == first)
+        .then_some(*first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_that_each_name_themselves_have_no_known_leader() {
+        let [one, two] = [1, 2].map(|id| (NodeId(id), 0));
+        assert_eq!(agreed(&[one, one], 3), Some(one));
+        assert_eq!(agreed(&[one, one, two], 3), None);
+        assert_eq!(agreed(&[two], 3), None);
     }
 }

@@ -7,7 +7,6 @@ use super::node_entry::NodeEntry;
 use super::readiness::ClusterStart;
 use super::{Supervisor, SupervisorExit};
 use crate::model::NodeId;
-use crate::model::defaults::STOP_GRACE;
 use crate::supervisor::clients::ClientRelays;
 use crate::supervisor::error::{ControlError, ControlErrorCode};
 use crate::supervisor::event::ClusterEvent;
@@ -35,12 +34,28 @@ impl Supervisor {
             Some(_) if self.spec.ephemeral => ProcessCommand::Signal(Signal::SIGKILL),
             Some(file) => ProcessCommand::Signal(file.stop.signal),
         };
-        let kill_at = Instant::now() + STOP_GRACE;
+        let kill_at = Instant::now() + self.spec.engine.down_grace();
         for node in &mut self.nodes {
             node.fault = None;
             node.stop(how, kill_at);
         }
         self.emit_running();
+    }
+
+    /// Kills a cluster that no command can find any more. A graceful stop would write files, and a
+    /// new cluster may have the same path by now.
+    pub fn fail_without_directory(&mut self) {
+        let message = format!(
+            "cluster {} has stopped, because its directory or the link to it was removed",
+            self.spec.name
+        );
+        let error = ControlError::new(ControlErrorCode::Precondition, message);
+        let error = error.fact(format!(
+            "directory: {}",
+            self.claimed.dir().path().display()
+        ));
+        self.stop_all(SupervisorExit::Failed(error));
+        self.nodes.iter_mut().for_each(NodeEntry::kill);
     }
 
     /// The first Ctrl-C stops the nodes gracefully, the second one kills them.

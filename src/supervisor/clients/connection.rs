@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind, ResponseKind};
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -131,7 +131,10 @@ impl ClientConnection {
         while let Some(mut bytes) = requests.next(self).await {
             is_cut |= self.drops(&ClientEffect::CutRequests);
             let (mut pending, mut needs_response) = (None, true);
-            if let Some((api, frame::Request { head, body, .. })) = self.decode(&bytes) {
+            if let Some(refusal) = self.refuse_new_api_versions(&bytes) {
+                pending = Some(refusal);
+                bytes.clear();
+            } else if let Some((api, frame::Request { head, body, .. })) = self.decode(&bytes) {
                 has_fetched |= api == ApiKey::Fetch;
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
                 let rejection = self.use_fault(api, |effect| match effect {
@@ -180,16 +183,30 @@ impl ClientConnection {
         Ok(())
     }
 
+    /// A newer broker would accept a version of ApiVersions that the relay cannot read. Its client would
+    /// then choose other such versions, and learn the broker's own address.
+    fn refuse_new_api_versions(&self, bytes: &Bytes) -> Option<PendingRequest<'_>> {
+        let (head, api) = (frame::peek(&bytes[LENGTH..]).ok()?, ApiKey::ApiVersions);
+        let is_too_new =
+            head.api_key == api as i16 && head.api_version > rewrite::last_version(head.api_key);
+        is_too_new.then(|| PendingRequest {
+            api,
+            // The response has version 0 (KIP-511).
+            head: RequestHead {
+                api_version: 0,
+                ..head
+            },
+            observed: self.observer.request(ApiVersionsRequest::default().into()),
+            rejection: Some(Rejection::Whole(rewrite::unsupported_api_versions())),
+        })
+    }
+
     fn decode(&self, bytes: &Bytes) -> Option<(ApiKey, frame::Request)> {
         let head = frame::peek(&bytes[LENGTH..]).ok()?;
         let api = rewrite::decoded_api(head.api_key)?;
         let request = frame::decode_request(bytes.slice(LENGTH..)).ok();
         let request = request.filter(|_| head.api_version <= rewrite::last_version(head.api_key));
-        // A client tries its newest version of ApiVersions first.
-        if request.is_none()
-            && api != ApiKey::ApiVersions
-            && !self.has_unread.swap(true, Ordering::Relaxed)
-        {
+        if request.is_none() && !self.has_unread.swap(true, Ordering::Relaxed) {
             self.route.note_unread();
         }
         Some((api, request?))

@@ -1,13 +1,15 @@
 //! The changes that a relay makes to messages: error responses, addresses and API versions.
 
 use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{
-    ApiKey, BrokerId, InitProducerIdResponse, JoinGroupResponse, OffsetCommitResponse,
-    ProduceResponse, RequestKind, ResponseKind,
+    ApiKey, ApiVersionsResponse, BrokerId, InitProducerIdResponse, JoinGroupResponse,
+    OffsetCommitResponse, ProduceResponse, RequestKind, ResponseKind,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -203,6 +205,18 @@ pub fn advertise(response: &mut ResponseKind, listener: &ClientListener) -> bool
         _ => {}
     }
     changed
+}
+
+/// The response that makes a client repeat ApiVersions in a version that may pass a relay.
+pub fn unsupported_api_versions() -> ResponseKind {
+    let key = ApiKey::ApiVersions as i16;
+    let own = ApiVersion::default()
+        .with_api_key(key)
+        .with_max_version(last_version(key));
+    let response = ApiVersionsResponse::default().with_api_keys(vec![own]);
+    response
+        .with_error_code(ResponseError::UnsupportedVersion.code())
+        .into()
 }
 
 /// The newest version of an API that may pass a relay.

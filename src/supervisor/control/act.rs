@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::election::{ElectionGroup, ElectionMeasurement};
+use super::probe::is_listening;
 use super::selector::SelectorContext;
 use super::server::ControlContext;
 use super::{ActionRequest, ActionResult, NodeAction};
-use crate::model::defaults::READY_TIMEOUT;
 use crate::model::{NodeId, show_duration};
 use crate::supervisor::actor::Command;
 use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
@@ -18,6 +18,9 @@ use crate::supervisor::status::{ClusterStatus, NodeState, NodeView};
 
 /// Timeout until a process has started, or has exited after its grace period.
 const REAPED_WITHIN: Duration = Duration::from_secs(10);
+/// The children of an engine's command are killed after it, and need this long to close their ports.
+const CLOSED_WITHIN: Duration = Duration::from_secs(3);
+const CHECK_EVERY: Duration = Duration::from_millis(5);
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
 const PAUSED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -120,6 +123,13 @@ async fn apply(
     if request.action != NodeAction::Restart {
         return apply_one(context, request.action, request.lasting, nodes).await;
     }
+    if let Err(error) = tokio::fs::metadata(&context.program).await {
+        let message = format!(
+            "cannot restart a node without {}: {error}",
+            context.program.display()
+        );
+        return Err(ControlError::new(ControlErrorCode::Precondition, message));
+    }
     // One node at a time, so that a majority keeps running.
     for node in nodes {
         for action in [NodeAction::Stop, NodeAction::Start] {
@@ -150,9 +160,34 @@ async fn apply_one(
         NodeAction::Pause => wait(context, nodes, (PAUSED_WITHIN, "to pause"), paused).await,
         _ if action.ends_process() => {
             let within = context.engine.stop_grace() + REAPED_WITHIN;
-            wait(context, nodes, (within, "to exit"), exited).await
+            wait(context, nodes, (within, "to exit"), exited).await?;
+            if context.engine.is_own() {
+                return Ok(());
+            }
+            ports_closed(context, nodes).await
         }
         _ => Ok(()),
+    }
+}
+
+/// Proves that the brokers of another engine have ended with their commands. A broker in another
+/// process group, such as one in a container, does not get the signal.
+async fn ports_closed(context: &ControlContext, nodes: &[NodeId]) -> Result<(), ControlError> {
+    let deadline = Instant::now() + CLOSED_WITHIN;
+    loop {
+        let status = context.current();
+        let open = selected(&status, nodes)
+            .find(|node| node.pid.is_none() && is_listening(node.ports.kafka));
+        let Some(node) = open else { return Ok(()) };
+        if Instant::now() > deadline {
+            let message = format!(
+                "the command of {} has exited, but port {} is still open",
+                node.name, node.ports.kafka
+            );
+            let error = ControlError::new(ControlErrorCode::Precondition, message);
+            return Err(error.with_problem(&status.cluster, Problem::DetachedBroker));
+        }
+        sleep(CHECK_EVERY).await;
     }
 }
 
@@ -168,15 +203,11 @@ async fn wait_started(context: &mut ControlContext, nodes: &[NodeId]) -> Result<
         return wait(context, nodes, (REAPED_WITHIN, "to start"), started).await;
     }
     let settled = |now: &NodeView| now.is_ready() || now.state == NodeState::Exited;
-    wait(context, nodes, (READY_TIMEOUT, "to become ready"), settled).await?;
+    let within = context.engine.ready_within();
+    wait(context, nodes, (within, "to become ready"), settled).await?;
     let status = context.current();
     let exited = selected(&status, nodes).find(|node| node.state == NodeState::Exited);
-    let Some(node) = exited else { return Ok(()) };
-    let exit = node.exit.as_deref().unwrap_or("unknown");
-    let message = format!("{} exited while starting: {exit}", node.name);
-    let error = ControlError::new(ControlErrorCode::NodeDied, message);
-    let error = node.last_errors.add_to(error);
-    Err(error.with_problem(&status.cluster, Problem::NodeDied(node.id)))
+    exited.map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
 }
 
 /// Waits until a condition holds for all of these nodes. `what` ends the error message, such as

@@ -43,7 +43,7 @@ const ACT_WITHIN: Duration = Duration::from_mins(10);
 pub struct ClusterHandle {
     name: ClusterName,
     dir: ClusterDir,
-    socket: PathBuf,
+    user_dirs: UserDirs,
 }
 
 /// The stored spec of a cluster, running or not.
@@ -99,13 +99,10 @@ impl ClusterHandle {
     /// Fails if the cluster is not running.
     pub async fn connect(user_dirs: &UserDirs, name: &ClusterName) -> Result<Self, ControlError> {
         let dir = find_dir(user_dirs, name)?;
-        let socket = user_dirs.socket(name.as_str(), dir.path());
-        let socket =
-            socket.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
         let handle = Self {
             name: name.clone(),
             dir,
-            socket,
+            user_dirs: user_dirs.clone(),
         };
         drop(handle.dial().await?);
         Ok(handle)
@@ -118,6 +115,17 @@ impl ClusterHandle {
     /// The current status, including the nodes' partition counts and lag.
     pub async fn status(&self) -> Result<ClusterStatus, ControlError> {
         self.request(&Request::Status, ANSWER_WITHIN).await
+    }
+
+    /// The status without partition counts and lag. A paused node does not delay it.
+    pub async fn nodes(&self) -> Result<ClusterStatus, ControlError> {
+        self.request(&Request::Nodes, ANSWER_WITHIN).await
+    }
+
+    /// Starts the nodes that are down, and resumes those that are paused. Does not wait for them.
+    pub async fn start_all(&self) -> Result<(), ControlError> {
+        self.request(&Request::Command(Command::StartAll), ANSWER_WITHIN)
+            .await
     }
 
     pub async fn wait_ready(&self, timeout: Duration) -> Result<ClusterStatus, ControlError> {
@@ -203,7 +211,9 @@ impl ClusterHandle {
     /// Stops the cluster and waits until its supervisor has exited.
     pub async fn down(&self) -> Result<(), ControlError> {
         let mut connection = self.dial().await?;
-        let deadline = Instant::now() + STOP_GRACE + ANSWER_WITHIN;
+        let spec = self.dir.load_spec().ok().flatten();
+        let grace = spec.map_or(STOP_GRACE, |spec| spec.engine.down_grace());
+        let deadline = Instant::now() + grace + ANSWER_WITHIN;
         let request = Request::Command(Command::Down);
         self.exchange::<()>(&mut connection, &request, deadline)
             .await?;
@@ -284,7 +294,7 @@ impl ClusterHandle {
     async fn dial(&self) -> Result<Connection, ControlError> {
         let deadline = Instant::now() + CONNECT_WITHIN;
         loop {
-            let error = match UnixStream::connect(&self.socket).await {
+            let error = match self.connect_once().await {
                 Ok(stream) => return Ok(Connection::new(stream)),
                 Err(error) => error,
             };
@@ -297,6 +307,21 @@ impl ClusterHandle {
             }
             sleep(CONNECT_AGAIN).await;
         }
+    }
+
+    async fn connect_once(&self) -> io::Result<UnixStream> {
+        // The supervisor of an earlier version has not stored the path.
+        let computed = |_| self.user_dirs.socket(self.name.as_str(), self.dir.path());
+        let path = self
+            .dir
+            .socket()
+            .or_else(computed)
+            .map_err(io::Error::other)?;
+        // The path is empty while the supervisor writes it.
+        if path.as_os_str().is_empty() {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        UnixStream::connect(path).await
     }
 }
 

@@ -105,6 +105,8 @@ pub struct ActionResult {
 pub enum Request {
     /// Returns a [`ClusterStatus`](super::status::ClusterStatus).
     Status,
+    /// The status without the figures for which the nodes have to be asked.
+    Nodes,
     /// Returns an [`ActionResult`] when the action has taken effect.
     Act(ActionRequest),
     /// Returns when the command was executed. [`Command::Down`] only begins to stop the cluster:

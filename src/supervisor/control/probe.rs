@@ -129,3 +129,11 @@ fn load(node: &NodeStatus, all: &[NodeStatus]) -> NodePartitionStats {
 pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
+
+/// Whether a process listens on a loopback port. The kernel answers at once, unless the backlog is full.
+pub fn is_listening(port: u16) -> bool {
+    match std::net::TcpStream::connect_timeout(&loopback(port), Duration::from_millis(10)) {
+        Ok(_connection) => true,
+        Err(error) => error.kind() == std::io::ErrorKind::TimedOut,
+    }
+}

@@ -17,10 +17,11 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::selector::Selector;
 use super::{ActionRequest, NodeAction, Request, Response, act, probe};
+use crate::model::defaults::CHECK_FILES_EVERY;
 use crate::model::{Engine, show_duration};
 use crate::ports::ACCEPT_PAUSE;
 use crate::supervisor::actor::{Command, Event};
@@ -28,6 +29,9 @@ use crate::supervisor::clients::{no_client_links, recorder::SharedRecorder};
 use crate::supervisor::error::{ControlError, ControlErrorCode};
 use crate::supervisor::event::ClusterEvent;
 use crate::supervisor::process::lines::Lines;
+use crate::supervisor::startup::error::StartError;
+use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
+use crate::supervisor::state_dir::{ClusterDir, name::ClusterName};
 use crate::supervisor::status::{ClusterState, ClusterStatus, NodeState};
 
 /// Maximum number of connections. More clients wait in the backlog.
@@ -39,6 +43,8 @@ const WRITE_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct ControlContext {
     pub engine: Engine,
+    /// The program that a node starts with.
+    pub program: PathBuf,
     pub election_delay: Duration,
     pub traffic: Option<SharedRecorder>,
     pub events: mpsc::Sender<Event>,
@@ -46,35 +52,71 @@ pub struct ControlContext {
     pub cluster_events: broadcast::Sender<ClusterEvent>,
 }
 
-/// A bound socket. Dropping it removes its file.
+/// The bound socket of a cluster. Dropping it removes its file.
 #[derive(Debug)]
 pub struct ControlSocket {
     listener: UnixListener,
     path: PathBuf,
+    user_dirs: UserDirs,
+    name: ClusterName,
+    dir: ClusterDir,
 }
 
 impl ControlSocket {
-    /// Binds the socket. The caller holds the cluster's lock, so an existing file belongs to a
-    /// supervisor that has exited.
-    pub fn bind(path: &Path) -> io::Result<Self> {
-        match std::fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
+    /// Binds the socket, and stores its path in the cluster's directory. The caller holds the cluster's
+    /// lock, so an existing file belongs to a supervisor that has exited.
+    pub fn bind(
+        user_dirs: &UserDirs,
+        name: &ClusterName,
+        dir: &ClusterDir,
+    ) -> Result<Self, StartError> {
+        let path = user_dirs.socket(name.as_str(), dir.path())?;
+        let listener = listen_at(&path).map_err(|source| UserDirError::Io {
+            path: path.clone(),
+            source,
+        })?;
+        let socket = Self {
+            listener,
+            path,
+            user_dirs: user_dirs.clone(),
+            name: name.clone(),
+            dir: dir.clone(),
+        };
+        dir.set_socket(&socket.path)?;
+        Ok(socket)
+    }
+
+    /// Binds again if the socket, the file with its path or the marker was removed, for example at a logout. After
+    /// an error, the next call tries again.
+    async fn restore(&mut self) {
+        let (user_dirs, name, dir) = (self.user_dirs.clone(), self.name.clone(), self.dir.clone());
+        let path = self.path.clone();
+        let bound = tokio::task::spawn_blocking(move || {
+            let is_found =
+                dir.is_ours() && path.exists() && dir.socket().is_ok_and(|stored| stored == path);
+            (!is_found && dir.may_have_spec()).then(|| {
+                dir.mark()?;
+                Self::bind(&user_dirs, &name, &dir)
+            })
+        });
+        if let Ok(Some(Ok(new))) = bound.await {
+            if self.path == new.path {
+                // The file belongs to the new socket now.
+                self.path.clear();
+            }
+            *self = new;
         }
-        let listener = UnixListener::bind(path)?;
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
-        let path = path.to_owned();
-        Ok(Self { listener, path })
     }
 
     /// Serves clients until this future is dropped. Accepts none until the status lists the nodes,
     /// because until then the cluster is being prepared.
-    pub async fn serve(self, mut context: ControlContext) {
+    pub async fn serve(mut self, mut context: ControlContext) {
         let has_nodes = |status: &Arc<ClusterStatus>| !status.nodes.is_empty();
         if context.status.wait_for(has_nodes).await.is_err() {
             return;
         }
-        let mut connections = JoinSet::new();
+        let (mut connections, mut checks) = (JoinSet::new(), interval(CHECK_FILES_EVERY));
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             while connections.len() >= MAX_CONNECTIONS {
                 connections.join_next().await;
@@ -85,9 +127,20 @@ impl ControlSocket {
                     Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
                 },
                 Some(_) = connections.join_next() => {}
+                _ = checks.tick() => self.restore().await,
             }
         }
     }
+}
+
+fn listen_at(path: &Path) -> io::Result<UnixListener> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let listener = UnixListener::bind(path)?;
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
+    Ok(listener)
 }
 
 impl Drop for ControlSocket {
@@ -149,6 +202,7 @@ impl Client {
                 probe::fill_in(&mut status).await;
                 Ok(json!(status))
             }
+            Request::Nodes => Ok(json!(context.current())),
             Request::Act(request) => Ok(json!(act::act(context, &request).await?)),
             Request::Command(command) => Ok(json!(context.command(command).await?)),
             Request::WaitReady { timeout } => Ok(json!(context.wait_ready(timeout).await?)),
@@ -292,6 +346,7 @@ fn not_ready(status: &ClusterStatus, within: Duration) -> ControlError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::supervisor::startup::{prepare::take, request::LaunchRequest};
 
     fn picture(nodes: &[Value]) -> Arc<ClusterStatus> {
         let status = json!({
@@ -315,11 +370,19 @@ mod tests {
     #[tokio::test]
     async fn a_command_during_a_start_waits_for_the_nodes() {
         let root = tempfile::tempdir().unwrap();
-        let path = root.path().join("socket");
-        let socket = ControlSocket::bind(&path).unwrap();
+        let user_dirs = UserDirs {
+            data_home: root.path().to_owned(),
+            runtime: Some(root.path().to_owned()),
+            temp: root.path().to_owned(),
+        };
+        let request = LaunchRequest::of("dev".parse().unwrap());
+        let claimed = take(&user_dirs, &request).unwrap();
+        let socket = ControlSocket::bind(&user_dirs, &request.cluster, claimed.dir()).unwrap();
+        let path = claimed.dir().socket().unwrap();
         let (view, seen) = watch::channel(picture(&[]));
         let context = ControlContext {
             engine: Engine::Own,
+            program: PathBuf::new(),
             election_delay: Duration::ZERO,
             traffic: None,
             events: mpsc::channel(1).0,

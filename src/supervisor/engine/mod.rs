@@ -9,3 +9,6 @@
 
 pub mod launch;
 pub mod poll;
+mod profile;
+
+pub use profile::register_profiles;

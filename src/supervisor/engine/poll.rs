@@ -65,7 +65,7 @@ impl NodePoller {
     }
 
     async fn metadata(&self, open: &mut Option<Admin>) -> Result<ClusterView, CallError> {
-        let admin = reuse(open.take(), self.ports.kafka).await?;
+        let admin = self.reuse(open.take(), self.ports.kafka).await?;
         let view = admin.metadata(Some(&[])).await?;
         *open = Some(admin);
         Ok(view)
@@ -74,7 +74,7 @@ impl NodePoller {
     /// Asks the controller itself. A broker would forward the request, and wait for half a minute if
     /// the leader is paused.
     async fn quorum(&self, open: &mut Option<Admin>) -> Result<Option<(NodeId, u64)>, CallError> {
-        let admin = reuse(open.take(), self.ports.raft).await?;
+        let admin = self.reuse(open.take(), self.ports.raft).await?;
         let leader = admin.quorum_leader().await?;
         *open = Some(admin);
         Ok(leader)
@@ -85,20 +85,28 @@ impl NodePoller {
             return Some(format!("a Metadata response on port {}", self.ports.kafka));
         };
         if view.addr(self.process.node).is_none() {
-            return Some(String::from("its own id among the brokers in its Metadata"));
+            let ids: Vec<u64> = view.brokers.iter().map(|broker| broker.id.0).collect();
+            let own = self.process.node.0;
+            return Some(format!(
+                "its own id {own} in its Metadata, which lists the brokers {ids:?}"
+            ));
         }
         let check = self.engine.file.ready.http.as_ref()?;
         let address = loopback(self.ports.of(*check.port.get_ref())?);
-        match http::get(address, &check.path, ANSWER_WITHIN).await {
+        match http::get(address, &check.path, self.timeout()).await {
             Ok((200, _)) => None,
             _ => Some(format!("http://{address}{} to return 200", check.path)),
         }
     }
-}
 
-async fn reuse(open: Option<Admin>, port: u16) -> Result<Admin, CallError> {
-    match open {
-        Some(admin) => Ok(admin),
-        None => Ok(Admin::connect(loopback(port), ANSWER_WITHIN).await?),
+    fn timeout(&self) -> Duration {
+        self.engine.file.limits.request.max(ANSWER_WITHIN)
+    }
+
+    async fn reuse(&self, open: Option<Admin>, port: u16) -> Result<Admin, CallError> {
+        match open {
+            Some(admin) => Ok(admin),
+            None => Ok(Admin::connect(loopback(port), self.timeout()).await?),
+        }
     }
 }

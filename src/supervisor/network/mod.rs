@@ -22,8 +22,6 @@ mod connection;
 mod edge;
 mod fault;
 pub mod link_probe;
-#[cfg_attr(not(target_os = "linux"), path = "no_splice.rs")]
-mod splice;
 mod stream_copier;
 #[cfg(test)]
 mod tests;

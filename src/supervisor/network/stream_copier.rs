@@ -22,7 +22,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until};
 
 use super::fault::LinkFault;
-use super::splice::Pipe;
+use crate::platform::Pipe;
 
 /// Size of the copy buffer. When a read fills it, the next bytes go through a pipe, until a
 /// transfer is smaller.

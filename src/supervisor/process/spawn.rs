@@ -1,19 +1,16 @@
-//! The only file that spawns, signals and reaps processes.
+//! Spawns, signals and reaps the processes of a cluster.
 //!
 //! A node has its own process group. Its stdin is a pipe: when it is closed, the node stops. Its
 //! stdout is a pipe for its reports, and its stderr is its log file. A process is signalled through
 //! the handle that reaps it, so a signal never reaches a process that reuses the pid.
 //!
-//! The kernel kills a node when the *thread* that spawned it ends (`PDEATHSIG`). So
+//! Linux kills a node when the *thread* that spawned it ends (`PDEATHSIG`). So
 //! [`Spawner::node`] may be called from the main thread only; [`assert_main_thread`] checks that.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "this is the one file that spawns"
-)]
+#![expect(clippy::disallowed_methods, reason = "this module spawns")]
 
 use std::convert::Infallible;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -28,6 +25,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use super::exit::ProcessExit;
 use crate::model::unseal;
+use crate::platform;
 use crate::supervisor::engine::launch::EngineCommand;
 
 /// The options of jemalloc in nodes and supervisors: unused memory goes back to the system after one
@@ -48,8 +46,9 @@ pub struct NodeProcess {
     stdin: Option<ChildStdin>,
     /// The pipe with the node's report lines.
     pub reports: Option<ChildStdout>,
-    /// Only for another engine: kills the processes that the node has started.
-    group: Option<ExitWatcher>,
+    is_own_engine: bool,
+    /// Kills the processes that another engine has started, and a node that the kernel would not kill.
+    watcher: Option<ExitWatcher>,
 }
 
 impl Spawner {
@@ -63,6 +62,10 @@ impl Spawner {
         Self { program }
     }
 
+    pub fn program(&self) -> &Path {
+        &self.program
+    }
+
     /// Spawns a node: `PROGRAM node --spec FILE`.
     pub fn node(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let mut child = self
@@ -74,10 +77,14 @@ impl Spawner {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
+        // A paused node does not notice the end of its stdin.
+        let watcher =
+            (!platform::HAS_PARENT_DEATH_SIGNAL).then(|| ExitWatcher::killing_group_of(&child));
         Ok(NodeProcess {
             stdin: child.stdin.take(),
             reports: child.stdout.take(),
-            group: None,
+            is_own_engine: true,
+            watcher: watcher.transpose()?,
             child,
         })
     }
@@ -94,7 +101,8 @@ impl Spawner {
             .kill_on_drop(true)
             .spawn()?;
         Ok(NodeProcess {
-            group: Some(ExitWatcher::killing_group_of(&child)?),
+            is_own_engine: false,
+            watcher: Some(ExitWatcher::killing_group_of(&child)?),
             stdin: None,
             reports: None,
             child,
@@ -125,8 +133,7 @@ impl Spawner {
 /// kills the engine when the supervisor exits, because `exec` keeps `PDEATHSIG`.
 pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
     let spec: EngineCommand = unseal(&std::fs::read_to_string(spec)?).map_err(io::Error::other)?;
-    #[cfg(target_os = "linux")]
-    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+    platform::die_with_parent()?;
     if std::os::unix::process::parent_id() != spec.parent_pid {
         return Err(io::Error::other("the supervisor has exited"));
     }
@@ -174,12 +181,17 @@ impl ExitWatcher {
         Self::spawn(r#"kill -s KILL -- "-$1""#, &pid.to_string())
     }
 
-    fn spawn(script: &str, argument: &str) -> io::Result<Self> {
+    pub fn spawn(script: &str, argument: &str) -> io::Result<Self> {
         shell(&format!("read cancelled && exit; {script}"))
             .args(["chronik-dev", argument])
             .stdin(Stdio::piped())
             .spawn()
             .map(Self)
+    }
+
+    /// Runs the script now, and waits for it.
+    pub async fn run(mut self) -> io::Result<()> {
+        self.0.wait().await.map(drop)
     }
 
     /// Ends the shell without running the script.
@@ -212,54 +224,12 @@ pub async fn shell_command(script: &str, stderr: File) -> io::Result<ExitStatus>
     status
 }
 
-/// Where a user's command writes its stdout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StdoutTarget {
-    Stdout,
-    /// To our stderr, because our stdout is used for JSON output.
-    Stderr,
-}
-
-/// The process group of a user's command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ProcessGroup {
-    /// The command can read the terminal, and gets its Ctrl-C.
-    Ours,
-    /// All processes of the command can be signalled together. It has no stdin, because reading the
-    /// terminal would stop it.
-    New,
-}
-
 /// Signals the process group that a child leads. Does nothing if the child was reaped.
-pub fn send_to_group(leader: &Child, signal: Signal) -> io::Result<()> {
+fn send_to_group(leader: &Child, signal: Signal) -> io::Result<()> {
     match leader.id() {
         Some(pid) => Ok(killpg(Pid::from_raw(pid.cast_signed()), signal)?),
         None => Ok(()),
     }
-}
-
-/// Spawns a command of the user on our terminal, with additional environment variables.
-pub fn user_command(
-    words: &[OsString],
-    environment: &[(&str, String)],
-    stdout: StdoutTarget,
-    group: ProcessGroup,
-) -> io::Result<Child> {
-    let (program, arguments) = words
-        .split_first()
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "no command"))?;
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .envs(environment.iter().map(|(key, value)| (key, value)))
-        .kill_on_drop(true);
-    if group == ProcessGroup::New {
-        command.process_group(0).stdin(Stdio::null());
-    }
-    if stdout == StdoutTarget::Stderr {
-        command.stdout(io::stderr());
-    }
-    command.spawn()
 }
 
 impl NodeProcess {
@@ -270,9 +240,10 @@ impl NodeProcess {
 
     /// Sends a signal. Does nothing if the process was reaped.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        match self.group {
-            Some(_) => send_to_group(&self.child, signal),
-            None => send(&self.child, signal),
+        if self.is_own_engine {
+            send(&self.child, signal)
+        } else {
+            send_to_group(&self.child, signal)
         }
     }
 
@@ -282,8 +253,13 @@ impl NodeProcess {
     }
 
     pub async fn wait(&mut self) -> ProcessExit {
-        match self.child.wait().await.map(ProcessExit::from) {
-            Ok(ProcessExit::Code(code)) if self.group.is_some() => ProcessExit::EngineCode(code),
+        let exit = self.child.wait().await;
+        // Our own node has no children, and its pid may be reused now.
+        if let Some(watcher) = self.watcher.take_if(|_| self.is_own_engine) {
+            watcher.cancel().await;
+        }
+        match exit.map(ProcessExit::from) {
+            Ok(ProcessExit::Code(code)) if !self.is_own_engine => ProcessExit::EngineCode(code),
             exit => exit.unwrap_or(ProcessExit::Unknown),
         }
     }
@@ -299,27 +275,9 @@ pub fn send(child: &Child, signal: Signal) -> io::Result<()> {
 
 /// Asserts that this is the main thread, which lives as long as the process.
 pub fn assert_main_thread() {
-    #[cfg(target_os = "linux")]
     assert_eq!(
-        nix::unistd::gettid(),
-        nix::unistd::getpid(),
+        std::thread::current().name(),
+        Some("main"),
         "nodes die with the thread that spawned them: only the main thread may spawn"
     );
-}
-
-/// Whether a process is stopped (state T).
-#[cfg(target_os = "linux")]
-pub fn is_stopped(pid: u32) -> bool {
-    let Ok(stat) = std::fs::read_to_string(format!("/proc/{pid}/stat")) else {
-        return false;
-    };
-    // The state follows the name, which is in parentheses and can contain any character.
-    let state = stat.rsplit_once(')').map(|(_, rest)| rest.trim_start());
-    state.is_some_and(|rest| rest.starts_with(['T', 't']))
-}
-
-/// Always true: without `/proc` the state is not known.
-#[cfg(not(target_os = "linux"))]
-pub fn is_stopped(_: u32) -> bool {
-    true
 }

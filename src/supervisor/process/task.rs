@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use tokio::io::AsyncRead;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::lines::Lines;
-use super::spawn::{NodeProcess, is_stopped};
+use super::spawn::NodeProcess;
 use crate::model::NodeId;
+use crate::platform::ProcessInfo;
 use crate::supervisor::actor::{Event, NodeEvent};
 
 /// A command for the task of a node.
@@ -34,6 +36,9 @@ const PAUSED_WITHIN: Duration = Duration::from_secs(2);
 /// Pause between two checks whether SIGSTOP has stopped the process.
 const CHECK_EVERY: Duration = Duration::from_millis(1);
 
+/// Pause between two checks whether another program has resumed a paused process.
+const CHECK_PAUSED_EVERY: Duration = Duration::from_millis(100);
+
 /// Identifies one process of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeProcessId {
@@ -52,6 +57,7 @@ pub async fn run(
     // Sending fails only if the supervisor itself has ended.
     let send = async |event| drop(events.send(Event::Node(process_id, event)).await);
     let mut lines = process.reports.take().map(Lines::new);
+    let (mut is_paused, mut child_changes) = (false, signal(SignalKind::child()).ok());
     let exit = loop {
         tokio::select! {
             line = next_line(&mut lines) => match line {
@@ -62,7 +68,20 @@ pub async fn run(
                 let event = execute(command, &mut process).await;
                 let failed = |error: io::Error| Some(NodeEvent::CommandFailed(error.to_string()));
                 if let Some(event) = event.unwrap_or_else(failed) {
+                    is_paused |= matches!(event, NodeEvent::Paused);
                     send(event).await;
+                }
+            }
+            () = state_may_change(&mut child_changes), if !is_paused => {
+                is_paused = is_stopped(&process);
+                if is_paused {
+                    send(NodeEvent::Paused).await;
+                }
+            }
+            () = tokio::time::sleep(CHECK_PAUSED_EVERY), if is_paused => {
+                is_paused = is_stopped(&process);
+                if !is_paused {
+                    send(NodeEvent::Resumed).await;
                 }
             }
             exit = process.wait() => break exit,
@@ -75,6 +94,19 @@ pub async fn run(
         send(report(&line)).await;
     }
     send(NodeEvent::Exited(exit)).await;
+}
+
+/// Waits for SIGCHLD, which also comes when another program stops a child.
+async fn state_may_change(signals: &mut Option<tokio::signal::unix::Signal>) {
+    match signals {
+        Some(signals) => drop(signals.recv().await),
+        None => std::future::pending().await,
+    }
+}
+
+fn is_stopped(process: &NodeProcess) -> bool {
+    let info = process.pid().and_then(ProcessInfo::of);
+    info.is_some_and(|info| info.is_stopped)
 }
 
 /// The next line; `None` at the end of the pipe. Without a pipe it never returns.
@@ -105,8 +137,8 @@ async fn execute(
 async fn pause(process: &NodeProcess) -> io::Result<Option<NodeEvent>> {
     process.signal(Signal::SIGSTOP)?;
     let deadline = Instant::now() + PAUSED_WITHIN;
-    while let Some(pid) = process.pid() {
-        if is_stopped(pid) {
+    while process.pid().is_some() {
+        if is_stopped(process) {
             return Ok(Some(NodeEvent::Paused));
         }
         if Instant::now() > deadline {

@@ -6,16 +6,18 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub struct TerminationSignals {
     interrupt: Signal,
     terminate: Signal,
-    hangup: Signal,
+    /// `None` under `nohup`.
+    hangup: Option<Signal>,
 }
 
 impl TerminationSignals {
     /// After this call, SIGINT, SIGTERM and SIGHUP no longer end the process.
     pub fn listen() -> std::io::Result<Self> {
+        let hangup = (!crate::platform::ignores_hangup()).then(|| signal(SignalKind::hangup()));
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
+            hangup: hangup.transpose()?,
         })
     }
 
@@ -23,7 +25,7 @@ impl TerminationSignals {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
         }
     }
 }

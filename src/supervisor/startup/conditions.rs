@@ -16,6 +16,8 @@ pub struct ObservedState {
     /// Whether the state comes from polling a node of another engine.
     pub polled: bool,
     pub bound: bool,
+    /// Whether a polled node is among the brokers in its own Metadata.
+    pub lists_itself: bool,
     /// The peers to which the node is connected.
     pub linked: BTreeSet<NodeId>,
     /// The metadata leader and its term, as the node reports them.
@@ -47,6 +49,7 @@ impl ObservedState {
         self.polled = true;
         self.bound = state.brokers.is_some();
         self.serving = self.bound;
+        self.lists_itself = state.brokers.iter().flatten().any(|broker| *broker == id);
         self.brokers = state.brokers.as_ref().map(Vec::len);
         self.linked = state
             .brokers
@@ -110,8 +113,19 @@ pub enum AwaitedNodes {
     Quorum,
     /// No nodes
     ///
-    /// The cluster is READY as soon as its processes are spawned.
+    /// `up` prints STARTED as soon as the processes are spawned.
     None,
+}
+
+impl AwaitedNodes {
+    /// How many of a cluster's nodes must be ready.
+    pub fn required(self, nodes: usize) -> usize {
+        match self {
+            Self::All => nodes,
+            Self::Quorum => nodes / 2 + 1,
+            Self::None => 0,
+        }
+    }
 }
 
 /// Whether the cluster starts for the first time.
@@ -148,11 +162,7 @@ pub type ObservedStates<'a> = BTreeMap<NodeId, &'a ObservedState>;
 impl StartConditions {
     pub fn new(nodes: usize, wait: AwaitedNodes, start_kind: StartKind) -> Self {
         let majority = nodes / 2 + 1;
-        let required = match wait {
-            AwaitedNodes::All => nodes,
-            AwaitedNodes::Quorum => majority,
-            AwaitedNodes::None => 0,
-        };
+        let required = wait.required(nodes);
         let links = match (wait, start_kind) {
             (AwaitedNodes::All, StartKind::First) => nodes - 1,
             _ => majority - 1,
@@ -225,6 +235,13 @@ impl StartConditions {
         if !node.bound {
             let on = node.not_ready.as_deref().unwrap_or("its ports to be bound");
             return Some((StartPhase::Bound, on.to_owned()));
+        }
+        if let Some(on) = node
+            .not_ready
+            .clone()
+            .filter(|_| node.polled && !node.lists_itself)
+        {
+            return Some((StartPhase::Linked, on));
         }
         if node.linked.len() < self.links {
             return Some((StartPhase::Linked, self.missing_links(id, node)));

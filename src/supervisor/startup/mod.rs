@@ -2,5 +2,6 @@
 //! the conditions for READY.
 
 pub mod conditions;
+pub mod error;
 pub mod prepare;
 pub mod request;

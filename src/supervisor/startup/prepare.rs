@@ -1,127 +1,32 @@
 //! Prepares a cluster before its first process starts: loads or creates its spec, and leases its
 //! ports.
 //!
-//! A stored cluster keeps its nodes and ports. A request that contradicts them is rejected.
-//! [`dry_run`] does the same checks without changing anything (`--dry-run`).
+//! A stored cluster keeps its nodes, and its ports unless it is stopped and the request names others.
+//! A request that contradicts it is rejected.
+//! [`dry_run`] does the same checks, except that of free space, without changing anything (`--dry-run`).
 
-use std::io;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use tokio::time::{Instant, sleep};
 
+use super::error::{PortConflict, StartError};
 use super::request::{DataLocation, LaunchRequest, LinkMode};
 use crate::model::defaults::{
-    MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE, PORT_BASE,
+    FIRST_WAL_BYTES, LOW_DISK_SPACE, MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT,
+    ORPHAN_RETRY_PAUSE, PORT_BASE, WAL_BYTES,
 };
 use crate::model::{
     ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service, Settings,
 };
 use crate::ports::{
-    self, AcquiredPorts, BindError, LeaseError, LockError, PlanPolicy, PortLease, PortLocks,
-    PortTaken, SearchPortUse,
+    self, AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, SearchPortUse,
 };
 use crate::supervisor::state_dir::name::ClusterName;
-use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
+use crate::supervisor::state_dir::user_dirs::UserDirs;
 use crate::supervisor::state_dir::{
     ClaimResult, ClaimedDir, ClusterDir, DirectoryError, claim, find, list, spec_in,
 };
-
-/// Why a cluster cannot be started.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// Another supervisor already runs this cluster. Send the request to that one.
-    #[error("cluster {0} is already running")]
-    Running(ClusterName),
-    #[error(transparent)]
-    Directory(#[from] DirectoryError),
-    /// The request contradicts the stored cluster.
-    #[error("cluster {cluster} already exists with {stored}, but {asked} was requested")]
-    Mismatch {
-        cluster: String,
-        /// What the stored cluster has, such as "3 nodes".
-        stored: String,
-        /// What the request wants instead, such as "5".
-        asked: String,
-    },
-    /// The directory in the request belongs to another cluster.
-    #[error("{} is the directory of cluster {found} (id {id}), not of {asked}", path.display())]
-    WrongCluster {
-        path: PathBuf,
-        /// The name of the cluster in the directory.
-        found: String,
-        id: ClusterId,
-        /// The name in the request.
-        asked: ClusterName,
-    },
-    /// A port of the cluster is taken.
-    #[error(transparent)]
-    PortTaken(#[from] PortConflict),
-    /// A port is taken that the engine uses in every plan.
-    #[error("{0}; the engine cannot use another one")]
-    FixedPortTaken(PortConflict),
-    /// The ports cannot be leased, for another reason than [`Self::PortTaken`].
-    #[error(transparent)]
-    NodePorts(LeaseError),
-    /// The relays for clients cannot get their ports.
-    #[error(transparent)]
-    ClientPorts(#[from] BindError),
-    /// The directory of port locks cannot be used.
-    #[error(transparent)]
-    Locks(#[from] LockError),
-    /// The directory of the control socket cannot be used.
-    #[error(transparent)]
-    Place(#[from] UserDirError),
-    /// A system call failed.
-    #[error("cannot {doing}")]
-    System {
-        /// The operation that failed, such as "bind the control socket".
-        doing: &'static str,
-        source: io::Error,
-    },
-    /// The cluster ran, but its ephemeral directory could not be removed.
-    #[error("cannot remove the ephemeral cluster")]
-    Remove(#[source] DirectoryError),
-}
-
-/// A port that a cluster needs and another process uses.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{taken}{}", by(user.as_ref()))]
-pub struct PortConflict {
-    /// The port, and the process that uses it.
-    pub taken: PortTaken,
-    /// The running cluster of this user that uses the port; `None` if there is none.
-    pub user: Option<ClusterName>,
-    /// The stored cluster that needs the port. Its ports never change. `None` for a new cluster,
-    /// which can use other ports.
-    pub stored: Option<ClusterName>,
-}
-
-fn by(user: Option<&ClusterName>) -> String {
-    user.map_or_else(String::new, |user| format!(" (cluster {user})"))
-}
-
-impl PortConflict {
-    /// Finds the running cluster of this user that uses the port.
-    pub fn new(user_dirs: &UserDirs, stored: Option<ClusterName>, taken: PortTaken) -> Self {
-        // The result only adds detail to an error, so clusters that cannot be read are skipped.
-        let clusters = list(user_dirs).unwrap_or_default().into_iter();
-        // Skip the cluster that is being started: the caller holds its lock, so it would seem to be
-        // running.
-        let others = clusters.filter(|entry| Some(&entry.name) != stored.as_ref());
-        let user = others.filter(|entry| entry.dir.is_locked()).find(|entry| {
-            let spec = entry.dir.load_spec().ok().flatten();
-            let plan = spec.map(|spec| spec.ports.0).unwrap_or_default();
-            let mut ports = plan.iter().flat_map(NodePorts::services);
-            ports.any(|(_, port)| port == taken.port)
-        });
-        Self {
-            user: user.map(|entry| entry.name),
-            taken,
-            stored,
-        }
-    }
-}
 
 /// A cluster whose directory is locked and whose ports are leased by this process.
 #[derive(Debug)]
@@ -136,6 +41,7 @@ pub struct PreparedCluster {
 /// Claims the cluster's directory.
 pub fn take(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<ClaimedDir, StartError> {
     refuse_foreign(request)?;
+    refuse_too_many_nodes(request)?;
     match claim(user_dirs, &request.cluster, &request.home)? {
         ClaimResult::Taken(claimed) => Ok(claimed),
         ClaimResult::Busy(_) => Err(StartError::Running(request.cluster.clone())),
@@ -174,23 +80,92 @@ pub async fn prepare(
     claimed: ClaimedDir,
     request: &LaunchRequest,
 ) -> Result<PreparedCluster, StartError> {
+    let lost = claimed
+        .lost
+        .as_ref()
+        .filter(|lost| *lost != claimed.dir().path());
+    let lost = lost.map(|lost| {
+        format!(
+            "cluster {} is no longer in {}, so this is another one",
+            request.cluster,
+            lost.display()
+        )
+    });
     match prepare_spec(user_dirs, claimed.dir(), request).await {
         Ok((spec, lease, notices)) => Ok(PreparedCluster {
             claimed,
             spec,
             lease,
-            notices,
+            notices: lost.into_iter().chain(notices).collect(),
         }),
-        // Keep the directory. A corrupt spec was renamed, so the check below would find no spec and
-        // delete the directory with its data.
-        Err(error @ StartError::Directory(_)) => Err(error),
-        Err(error) => {
-            if matches!(claimed.dir().load_spec(), Ok(None)) {
-                claimed.wipe()?;
-            }
-            Err(error)
-        }
+        Err(error) => Err(remove_if_new(claimed, error)),
     }
+}
+
+/// Removes a new directory that has no spec yet, and returns the error to report.
+pub fn remove_if_new(claimed: ClaimedDir, error: StartError) -> StartError {
+    // A corrupt spec was renamed, so the directory has no spec, but it has data.
+    let is_set_aside = matches!(
+        error,
+        StartError::Directory(DirectoryError::SetAside { .. })
+    );
+    if !is_set_aside && matches!(claimed.dir().load_spec(), Ok(None)) {
+        // A failed removal is ignored, so that the cause is reported.
+        drop(claimed.wipe());
+    }
+    error
+}
+
+/// Loads or creates the spec, and leases its ports.
+async fn spec_with_ports(
+    user_dirs: &UserDirs,
+    dir: &ClusterDir,
+    request: &LaunchRequest,
+    notices: &mut Vec<String>,
+) -> Result<(ClusterSpec, PortLease), StartError> {
+    let locks = user_dirs.port_locks()?;
+    let Some(mut spec) = dir.load_or_set_aside()? else {
+        dir.check_space(LOW_DISK_SPACE + nodes(request) as u64 * (FIRST_WAL_BYTES + WAL_BYTES))?;
+        let acquired = acquire(user_dirs, &locks, request)?;
+        notices.extend(
+            moved(&acquired)
+                .into_iter()
+                .chain(loss_of_one(nodes(request))),
+        );
+        return Ok((new_spec(request, acquired.lease.plan()), acquired.lease));
+    };
+    check_name(dir.path(), &spec, request)?;
+    check(&spec, request)?;
+    // A stored cluster starts anyway, so that topics can be deleted.
+    notices.extend(
+        dir.check_space(LOW_DISK_SPACE)
+            .err()
+            .map(|low| low.to_string()),
+    );
+    let plan = next_ports(&spec, request)?;
+    if plan != spec.ports {
+        let (from, to) = (spec.ports.0[0].kafka, plan.0[0].kafka);
+        notices.push(format!("the cluster moves from port {from} to port {to}"));
+    }
+    let lease = lease_again(&locks, &plan).await;
+    let lease = lease.map_err(|error| conflict(user_dirs, Some(&request.cluster), error))?;
+    spec.ports = plan;
+    Ok((spec, lease))
+}
+
+/// The ports with which a stored cluster starts.
+fn next_ports(spec: &ClusterSpec, request: &LaunchRequest) -> Result<PortPlan, StartError> {
+    let PlanPolicy::Asked(base) = request.ports else {
+        return Ok(spec.ports.clone());
+    };
+    let search = spec.ports.0[0]
+        .search
+        .map_or(SearchPortUse::Off, |_| SearchPortUse::On);
+    let layout = PortLayout {
+        engine: spec.engine.clone(),
+        ..search.into()
+    };
+    ports::plan(spec.nodes(), base, &layout).map_err(|error| StartError::NodePorts(error.into()))
 }
 
 async fn prepare_spec(
@@ -198,20 +173,8 @@ async fn prepare_spec(
     dir: &ClusterDir,
     request: &LaunchRequest,
 ) -> Result<(ClusterSpec, PortLease, Vec<String>), StartError> {
-    let locks = UserDirs::port_locks()?;
-    let stored = dir.load_or_set_aside()?;
     let mut notices = Vec::new();
-    let (mut spec, mut lease) = if let Some(spec) = stored.clone() {
-        check_name(dir.path(), &spec, request)?;
-        check(&spec, request)?;
-        let lease = lease_again(&locks, &spec.ports).await;
-        let lease = lease.map_err(|error| conflict(user_dirs, Some(&request.cluster), error))?;
-        (spec, lease)
-    } else {
-        let acquired = acquire(user_dirs, &locks, request)?;
-        notices.extend(moved(&acquired));
-        (new_spec(request, acquired.lease.plan()), acquired.lease)
-    };
+    let (mut spec, mut lease) = spec_with_ports(user_dirs, dir, request, &mut notices).await?;
     spec.settings.extend(&request.settings);
     if let Some(engine) = &request.engine {
         spec.engine = engine.clone();
@@ -230,9 +193,6 @@ async fn prepare_spec(
             spec.nodes()
         ));
     }
-    if stored.is_none() {
-        notices.extend(loss_of_one(spec.nodes()));
-    }
     spec.direct =
         many || request.links == LinkMode::Direct || spec.engine.why_no_relays().is_some();
     let client_links = request
@@ -245,12 +205,32 @@ async fn prepare_spec(
     notices.extend(
         spec.containers
             .iter()
-            .map(|it| format!("containers connect to {}", it.bootstrap())),
+            .map(|listener| format!("containers connect to {}", listener.bootstrap()))
+            .chain(open_ports(&spec)),
     );
-    if stored.as_ref() != Some(&spec) {
+    if dir.load_spec()?.as_ref() != Some(&spec) {
         dir.save_spec(&spec)?;
     }
     Ok((spec, lease, notices))
+}
+
+/// The notice for the ports that an engine cannot bind to loopback.
+fn open_ports(spec: &ClusterSpec) -> Option<String> {
+    let file = spec
+        .engine
+        .file()
+        .filter(|file| !file.open_ports.is_empty())?;
+    let services = file.open_ports.iter().map(|service| {
+        let service = *service.get_ref();
+        let ports = spec.ports.0.iter().filter_map(|ports| ports.of(service));
+        let ports: Vec<String> = ports.map(|port| port.to_string()).collect();
+        format!("{} ({service})", ports.join(", "))
+    });
+    let services = services.collect::<Vec<_>>().join(" and ");
+    Some(format!(
+        "{} listens on all addresses, so other machines can reach the ports {services}",
+        file.name
+    ))
 }
 
 /// The notice for a cluster of two nodes.
@@ -275,8 +255,19 @@ async fn lease_again(locks: &PortLocks, plan: &PortPlan) -> Result<PortLease, Le
     }
 }
 
+fn refuse_too_many_nodes(request: &LaunchRequest) -> Result<(), StartError> {
+    let file = request.engine.as_ref().and_then(Engine::file);
+    match file.and_then(|file| Some((file.name.clone(), file.max_nodes?.get()))) {
+        Some((engine, most)) if nodes(request) > most.into() => {
+            Err(StartError::TooManyNodes { engine, most })
+        }
+        _ => Ok(()),
+    }
+}
+
 fn nodes(request: &LaunchRequest) -> usize {
-    usize::from(request.nodes.unwrap_or(NODES))
+    let default = request.engine.as_ref().map_or(NODES, Engine::default_nodes);
+    usize::from(request.nodes.unwrap_or(default))
 }
 
 fn acquire(
@@ -284,7 +275,22 @@ fn acquire(
     locks: &PortLocks,
     request: &LaunchRequest,
 ) -> Result<AcquiredPorts, StartError> {
-    let layout = request.layout();
+    // A cluster that cannot be read cannot start either.
+    let stored = list(user_dirs).unwrap_or_default().into_iter();
+    let stopped = stored.filter(|entry| !entry.dir.is_locked());
+    let specs = stopped.filter_map(|entry| entry.dir.load_spec().ok().flatten());
+    let plans: Vec<NodePorts> = specs
+        .filter(|spec| !spec.ephemeral)
+        .flat_map(|spec| spec.ports.0)
+        .collect();
+    let layout = PortLayout {
+        avoided: plans
+            .iter()
+            .flat_map(NodePorts::services)
+            .map(|(_, port)| port)
+            .collect(),
+        ..request.layout()
+    };
     let acquired = ports::acquire(locks, nodes(request), &layout, request.ports);
     acquired.map_err(|error| match conflict(user_dirs, None, error) {
         StartError::PortTaken(it) if layout.fixed(it.taken.service).is_some() => {
@@ -303,7 +309,7 @@ fn conflict(user_dirs: &UserDirs, stored: Option<&ClusterName>, error: LeaseErro
 
 fn moved(acquired: &AcquiredPorts) -> Option<String> {
     let by = acquired.moved_by;
-    (by > 0).then(|| format!("a default port is taken: all ports were moved up by {by}"))
+    (by > 0).then(|| format!("a default port is taken, or belongs to a stopped cluster: all ports were moved up by {by}"))
 }
 
 fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
@@ -329,10 +335,10 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
 
 /// Rejects a request that contradicts the stored cluster.
 fn check(spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> {
-    let NodePorts { kafka, search, .. } = spec.ports.0[0];
+    let search = spec.ports.0[0].search;
     let nodes = request.nodes.map(usize::from);
     let engine = request.engine.as_ref().unwrap_or(&spec.engine);
-    let (stored, asked) = match (nodes, request.ports) {
+    let (stored, asked) = match nodes {
         _ if engine.name() != spec.engine.name() || engine.is_own() != spec.engine.is_own() => (
             format!("engine {}", spec.engine.name()),
             engine.name().to_owned(),
@@ -340,11 +346,8 @@ fn check(spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> 
         _ if !has_ports_for(spec, engine) => {
             ("other ports".to_owned(), "a changed engine file".to_owned())
         }
-        (Some(nodes), _) if nodes != spec.nodes() => {
+        Some(nodes) if nodes != spec.nodes() => {
             (format!("{} nodes", spec.nodes()), nodes.to_string())
-        }
-        (_, PlanPolicy::Asked(base)) if base != kafka => {
-            (format!("port base {kafka}"), base.to_string())
         }
         _ if request.search == SearchPortUse::Off && search.is_some() => {
             ("search".to_owned(), "--no-search".to_owned())
@@ -387,6 +390,7 @@ fn stored(
     request: &LaunchRequest,
 ) -> Result<(Option<ClusterDir>, Option<ClusterSpec>), StartError> {
     refuse_foreign(request)?;
+    refuse_too_many_nodes(request)?;
     let Some(dir) = find(user_dirs, &request.cluster) else {
         return Ok((None, None));
     };
@@ -398,6 +402,13 @@ fn stored(
     let spec = dir.load_spec()?;
     if let Some(spec) = &spec {
         check(spec, request)?;
+        if dir.is_locked() && next_ports(spec, request)? != spec.ports {
+            let base = spec.ports.0[0].kafka;
+            return Err(StartError::RunsElsewhere {
+                cluster: request.cluster.clone(),
+                base,
+            });
+        }
     }
     Ok((Some(dir), spec))
 }
@@ -423,15 +434,16 @@ pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, 
     let runs = directory.as_ref().is_some_and(ClusterDir::is_locked);
     let ports = match &stored {
         Some(spec) => {
+            let plan = next_ports(spec, request)?;
             if !runs {
-                let lease = ports::lease(&UserDirs::port_locks()?, spec.ports.clone());
+                let lease = ports::lease(&user_dirs.port_locks()?, plan.clone());
                 lease.map_err(|error| conflict(user_dirs, Some(&request.cluster), error))?;
             }
-            spec.ports.clone()
+            plan
         }
         None if runs => planned(request)?,
         None => {
-            let acquired = acquire(user_dirs, &UserDirs::port_locks()?, request)?;
+            let acquired = acquire(user_dirs, &user_dirs.port_locks()?, request)?;
             notices.extend(moved(&acquired));
             acquired.lease.plan().clone()
         }

@@ -40,7 +40,7 @@ pub struct LaunchRequest {
     /// `None`: the engine of the stored cluster, or our own node.
     pub engine: Option<Engine>,
     pub home: DataLocation,
-    /// The ports of a new cluster. A stored cluster keeps its ports.
+    /// The ports of a new cluster. A stored cluster moves only to a base that was asked for.
     pub ports: PlanPolicy,
     /// Whether the nodes of a new cluster have a search port.
     pub search: SearchPortUse,
@@ -75,11 +75,11 @@ impl LaunchRequest {
         }
     }
 
-    /// The ports of a new cluster.
+    /// The ports of a new cluster, without regard to other clusters.
     pub fn layout(&self) -> PortLayout {
         PortLayout {
-            search: self.search,
             engine: self.engine.clone().unwrap_or_default(),
+            ..self.search.into()
         }
     }
 

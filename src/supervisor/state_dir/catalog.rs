@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use super::claim::{ClaimResult, ClaimedDir, take_existing};
+use super::claim::{ClaimResult, ClaimedDir, is_stale_link, take_existing};
 use super::name::ClusterName;
 use super::user_dirs::UserDirs;
 use super::{ClusterDir, DirectoryError, io_error};
@@ -40,9 +40,10 @@ pub fn list(user_dirs: &UserDirs) -> Result<Vec<ClusterEntry>, DirectoryError> {
 }
 
 fn entry_at(path: &Path) -> Option<ClusterDir> {
-    let path = std::fs::canonicalize(path).ok()?;
-    let dir = ClusterDir { path };
-    dir.is_ours().then_some(dir)
+    let dir = ClusterDir {
+        path: std::fs::canonicalize(path).ok()?,
+    };
+    (dir.is_ours() && !is_stale_link(path)).then_some(dir)
 }
 
 /// Removes ephemeral clusters whose supervisor has exited. Returns their names.

@@ -11,10 +11,15 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
+use tokio::task::spawn_blocking;
 
 use super::name::ClusterName;
 use super::user_dirs::UserDirs;
-use super::{ClusterDir, DirectoryError, MARKER, create_file, create_private, io_error};
+use super::{
+    CONTROL, ClusterDir, DirectoryError, FORMED, KEEP_LOGS, MARKER, NODE_LOG, SPEC, create_private,
+    io_error,
+};
+use crate::model::defaults::CHECK_FILES_EVERY;
 use crate::model::{ClusterSpec, NodeId};
 use crate::supervisor::startup::request::DataLocation;
 
@@ -33,6 +38,8 @@ pub struct ClaimedDir {
     /// The log of the cluster's supervisor.
     log: PathBuf,
     lock: Flock<File>,
+    /// The directory that this name stood for, if it no longer has the cluster.
+    pub lost: Option<PathBuf>,
 }
 
 impl ClaimedDir {
@@ -40,15 +47,44 @@ impl ClaimedDir {
         &self.dir
     }
 
-    /// Removes the directory with all data, the link to it in [`UserDirs::clusters`], and the
-    /// supervisor's log if that is empty. Then releases the lock.
+    /// Completes when the cluster's directory, its content or the link to it was removed. No command
+    /// could find the supervisor then.
+    pub fn removed(&self) -> impl Future<Output = ()> + use<> {
+        let (entry, dir) = (self.entry.clone(), self.dir.clone());
+        let locked = self
+            .lock
+            .metadata()
+            .map(|found| (found.dev(), found.ino()))
+            .ok();
+        let is_there = move || match std::fs::metadata(&entry) {
+            Ok(found) => {
+                dir.may_have_spec()
+                    && locked.is_none_or(|locked| locked == (found.dev(), found.ino()))
+            }
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        };
+        async move {
+            let mut checks = tokio::time::interval(CHECK_FILES_EVERY);
+            while spawn_blocking(is_there.clone()).await.unwrap_or(true) {
+                checks.tick().await;
+            }
+        }
+    }
+
+    /// Removes the directory with all data of the cluster, the link to it in [`UserDirs::clusters`], and the
+    /// supervisor's log if that is empty. Then releases the lock. After [`ClusterDir::keep_logs`], the
+    /// directory stays with the nodes' logs.
     pub fn wipe(self) -> Result<(), DirectoryError> {
         let path = self.dir.path();
-        if !self.dir.is_ours() {
-            return Err(DirectoryError::NotOurs(path.to_owned()));
+        // If the directory or the link was removed by hand, a new cluster may have its path.
+        if still_there(&self.lock, path) {
+            if !self.dir.is_ours() {
+                return Err(DirectoryError::NotOurs(path.to_owned()));
+            }
+            remove_contents(path).map_err(io_error("remove", path))?;
         }
-        remove_contents(path).map_err(io_error("remove", path))?;
-        if self.entry.is_symlink() {
+        if self.entry.is_symlink() && (!self.entry.exists() || still_there(&self.lock, &self.entry))
+        {
             std::fs::remove_file(&self.entry).map_err(io_error("remove", &self.entry))?;
         }
         if std::fs::metadata(&self.log).is_ok_and(|log| log.len() == 0) {
@@ -67,21 +103,46 @@ impl ClaimedDir {
     }
 }
 
-/// Removes the marker last, so that an interrupted wipe can be repeated.
+/// Removes the cluster's files, and the directory if it is empty then: the user may have added files.
+/// The marker is the last file, so that an interrupted wipe can be repeated.
 fn remove_contents(path: &Path) -> io::Result<()> {
+    let keeps_logs = path.join(KEEP_LOGS).exists();
     for entry in std::fs::read_dir(path)? {
-        let entry = entry?;
-        if entry.file_name() == MARKER {
+        let entry = entry?.path();
+        if !belongs_to_cluster(&entry) {
             continue;
         }
-        if entry.file_type()?.is_dir() {
-            std::fs::remove_dir_all(entry.path())?;
+        if keeps_logs && entry.join(NODE_LOG).exists() {
+            let files = std::fs::read_dir(entry)?.map(|file| Ok(file?.path()));
+            let files: Vec<PathBuf> = files.collect::<io::Result<_>>()?;
+            let mut others = files.iter().filter(|file| !file.ends_with(NODE_LOG));
+            others.try_for_each(|file| remove(file))?;
         } else {
-            std::fs::remove_file(entry.path())?;
+            remove(&entry)?;
         }
     }
     std::fs::remove_file(path.join(MARKER))?;
-    std::fs::remove_dir(path)
+    match std::fs::remove_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Whether chronik-dev has created this entry of a cluster's directory. False for the marker.
+fn belongs_to_cluster(entry: &Path) -> bool {
+    let name = entry.file_name().unwrap_or_default().to_string_lossy();
+    let is_node = name
+        .strip_prefix("node-")
+        .is_some_and(|id| id.parse::<u16>().is_ok());
+    is_node || name.starts_with(SPEC) || [FORMED, CONTROL, KEEP_LOGS].contains(&&*name)
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    if path.symlink_metadata()?.is_dir() {
+        std::fs::remove_dir_all(path)
+    } else {
+        std::fs::remove_file(path)
+    }
 }
 
 /// Claims the directory of a cluster. Creates it if there is none.
@@ -93,10 +154,19 @@ pub fn claim(
     let clusters = user_dirs.clusters();
     create_private(&clusters).map_err(io_error("create", &clusters))?;
     let entry = clusters.join(name.as_str());
-    if entry.is_symlink() && !entry.exists() {
-        // The link points nowhere, because the directory was deleted by hand.
+    let lost = std::fs::read_link(&entry)
+        .ok()
+        .filter(|_| is_stale_link(&entry));
+    if lost.is_some() {
         std::fs::remove_file(&entry).map_err(io_error("remove", &entry))?;
     }
+    // The system removes temporary directories.
+    let is_ephemeral = |path: &PathBuf| {
+        let prefix = format!("chronik-dev-{name}-");
+        path.file_name()
+            .is_some_and(|file| file.to_string_lossy().starts_with(&prefix))
+    };
+    let lost = lost.filter(|path| !is_ephemeral(path));
     loop {
         let path = match (entry.exists(), home) {
             (true, DataLocation::Chosen(chosen)) if !same(&entry, chosen) => {
@@ -106,12 +176,19 @@ pub fn claim(
             (false, _) => make(user_dirs, name, home, &entry)?,
         };
         match take(user_dirs, name, path)? {
-            Some(ClaimResult::Taken(claimed)) => return mark(claimed),
+            Some(ClaimResult::Taken(claimed)) => return mark(ClaimedDir { lost, ..claimed }),
             Some(busy) => return Ok(busy),
             // The directory was removed before we got the lock: try again.
             None => {}
         }
     }
+}
+
+/// Whether an entry of [`UserDirs::clusters`] links to a directory that is gone, or that another cluster
+/// uses by now.
+pub fn is_stale_link(entry: &Path) -> bool {
+    let has_other_cluster = || spec_in(entry).is_some_and(|spec| !entry.ends_with(&spec.name));
+    entry.is_symlink() && (!entry.exists() || has_other_cluster())
 }
 
 /// Claims the directory of an existing cluster; `None` if it was removed meanwhile.
@@ -150,6 +227,12 @@ fn make(
             user_dirs.temp.join(unique)
         }
     };
+    // The path becomes part of JSON.
+    if path.to_str().is_none() {
+        return Err(io_error("use", &path)(io::Error::other(
+            "the path is not valid UTF-8",
+        )));
+    }
     create_private(&path).map_err(io_error("create", &path))?;
     canonical(&path)
 }
@@ -176,6 +259,7 @@ fn take(
             entry: user_dirs.clusters().join(name.as_str()),
             log: user_dirs.supervisor_log(name),
             lock,
+            lost: None,
         }))),
         Ok(_removed) => Ok(None),
         Err(Errno::EWOULDBLOCK) => Ok(Some(ClaimResult::Busy(dir))),
@@ -214,8 +298,7 @@ fn mark(claimed: ClaimedDir) -> Result<ClaimResult, DirectoryError> {
         if content.next().is_some() {
             return Err(DirectoryError::NotOurs(path.to_owned()));
         }
-        let marker = path.join(MARKER);
-        create_file(&marker).map_err(io_error("create", &marker))?;
+        claimed.dir.mark()?;
     }
     let entry = &claimed.entry;
     if !entry.exists() {

@@ -4,6 +4,8 @@
 //! CLUSTER/.chronik-dev     the marker: directories without it are never deleted
 //! CLUSTER/cluster.json     the ClusterSpec with a checksum, and a copy
 //! CLUSTER/formed           exists if the cluster has been ready once
+//! CLUSTER/control          the path of the supervisor's control socket
+//! CLUSTER/keep-logs        exists if the logs of an ephemeral cluster stay when it is removed
 //! CLUSTER/node-1/          node.json (NodeSpec with a checksum), node.log, data/
 //! ```
 //! Directories have mode 0700, files 0600. `cluster.json` and its copy are written under a
@@ -17,12 +19,15 @@ pub mod name;
 mod tests;
 pub mod user_dirs;
 
+use std::ffi::OsString;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::model::{ClusterSpec, NodeId, SealError, seal, unseal};
+use crate::platform::{DiskSpace, disk_space};
 
 pub use catalog::{ClusterEntry, abandoned, find, list, sweep};
 pub use claim::{ClaimResult, ClaimedDir, claim, spec_in, take_existing};
@@ -31,6 +36,9 @@ const MARKER: &str = ".chronik-dev";
 const SPEC: &str = "cluster.json";
 const NODE_SPEC: &str = "node.json";
 const FORMED: &str = "formed";
+const CONTROL: &str = "control";
+const KEEP_LOGS: &str = "keep-logs";
+const NODE_LOG: &str = "node.log";
 
 /// Why a cluster's directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -42,6 +50,13 @@ pub enum DirectoryError {
         doing: &'static str,
         path: PathBuf,
         source: io::Error,
+    },
+    /// The file system has too little space. Sizes are in bytes.
+    #[error("{} has {} MiB free, but the nodes need {} MiB to store records", path.display(), free >> 20, needed >> 20)]
+    NoSpace {
+        path: PathBuf,
+        free: u64,
+        needed: u64,
     },
     /// The directory contains files that chronik-dev did not create.
     #[error("{} is not empty and was not created by chronik-dev", .0.display())]
@@ -99,7 +114,7 @@ impl ClusterDir {
     }
 
     pub fn node_log(&self, node: NodeId) -> PathBuf {
-        self.node(node).join("node.log")
+        self.node(node).join(NODE_LOG)
     }
 
     pub fn node_spec(&self, node: NodeId) -> PathBuf {
@@ -130,6 +145,54 @@ impl ClusterDir {
         create_file(&path)
             .map(drop)
             .map_err(io_error("create", &path))
+    }
+
+    /// The control socket of the supervisor that runs, or that ran last.
+    pub fn socket(&self) -> io::Result<PathBuf> {
+        let path = std::fs::read(self.path.join(CONTROL))?;
+        Ok(OsString::from_vec(path).into())
+    }
+
+    /// Stores the path of the control socket, so that a command finds it in any environment.
+    pub fn set_socket(&self, socket: &Path) -> Result<(), DirectoryError> {
+        let path = self.path.join(CONTROL);
+        let written =
+            create_file(&path).and_then(|mut file| file.write_all(socket.as_os_str().as_bytes()));
+        written.map_err(io_error("write", &path))
+    }
+
+    /// False only if both copies of the spec are certainly gone.
+    pub fn may_have_spec(&self) -> bool {
+        let files = [self.spec_file(), self.spec_copy()];
+        files.iter().any(|file| file.try_exists().unwrap_or(true))
+    }
+
+    /// Creates the marker, without which no command finds the directory.
+    pub fn mark(&self) -> Result<(), DirectoryError> {
+        let path = self.path.join(MARKER);
+        create_file(&path)
+            .map(drop)
+            .map_err(io_error("create", &path))
+    }
+
+    /// Makes the nodes' logs stay in this directory when the cluster is removed.
+    pub fn keep_logs(&self) -> Result<(), DirectoryError> {
+        let path = self.path.join(KEEP_LOGS);
+        create_file(&path)
+            .map(drop)
+            .map_err(io_error("create", &path))
+    }
+
+    /// An error if less than `needed` bytes are free. No error if the file system does not tell.
+    pub fn check_space(&self, needed: u64) -> Result<(), DirectoryError> {
+        match disk_space(&self.path) {
+            Ok(DiskSpace { free, .. }) if free < needed => Err(DirectoryError::NoSpace {
+                path: self.path.parent().unwrap_or(&self.path).to_owned(),
+                free,
+                needed,
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// The stored spec; `None` if there is none.

@@ -177,3 +177,16 @@ fn files_are_private() {
     assert_eq!(mode(claimed.dir().path()), 0o700);
     assert_eq!(mode(&claimed.dir().spec_file()), 0o600);
 }
+
+#[test]
+fn a_wipe_spares_the_cluster_that_has_taken_over_the_name() {
+    for home in [DataLocation::Default, DataLocation::Ephemeral] {
+        let root = tempfile::tempdir().unwrap();
+        let user_dirs = user_dirs(root.path());
+        let old = taken(claim(&user_dirs, &name(), &home).unwrap());
+        std::fs::remove_dir_all(user_dirs.clusters()).unwrap();
+        let _new = taken(claim(&user_dirs, &name(), &home).unwrap());
+        old.wipe().unwrap();
+        assert!(find(&user_dirs, &name()).is_some_and(|dir| dir.is_ours()));
+    }
+}

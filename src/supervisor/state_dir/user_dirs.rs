@@ -8,9 +8,11 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use nix::unistd::{AccessFlags, access};
+
 use super::name::ClusterName;
 use super::{create_private, open_log};
-use crate::model::defaults::MAX_SOCKET_PATH;
+use crate::platform::MAX_SOCKET_PATH;
 use crate::ports::{self, LockError, PortLocks};
 
 /// The directories that contain all files of this user.
@@ -28,14 +30,11 @@ pub struct UserDirs {
 #[derive(Debug, thiserror::Error)]
 pub enum UserDirError {
     /// The path cannot be created or read.
-    #[error("cannot use {}: {source}", path.display())]
+    #[error("cannot use {}", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// Other users have access to the directory.
     #[error("{} is not a directory of this user with mode 0700", .0.display())]
     Foreign(PathBuf),
-    /// The path is too long for a Unix socket.
-    #[error("the socket path {} is longer than {MAX_SOCKET_PATH} bytes", .0.display())]
-    TooLong(PathBuf),
 }
 
 impl UserDirs {
@@ -61,49 +60,65 @@ impl UserDirs {
         opened.map_err(|source| UserDirError::Io { path, source })
     }
 
-    /// The port locks. All supervisors of this user share them, whatever data directory they use.
-    pub fn port_locks() -> Result<PortLocks, LockError> {
-        let fallback = fallback_runtime();
-        // `PortLocks::open` needs this parent directory. If it cannot be created, `open` reports
-        // the error.
-        drop(private(&fallback));
-        PortLocks::open(&fallback.join("ports"))
+    /// The port locks. All supervisors of this user share them, whatever data directory they use,
+    /// unless `/tmp` cannot be written.
+    pub fn port_locks(&self) -> Result<PortLocks, LockError> {
+        let mut roots = std::iter::once(shared_root()).chain(self.runtime_roots());
+        let root = roots.find(|root| ensure_private(root).is_ok());
+        // If no directory can be used, `open` reports why the first one cannot.
+        PortLocks::open(&root.unwrap_or_else(shared_root).join("ports"))
     }
 
-    /// The control socket of the cluster in `directory`.
+    /// A path for the control socket of the cluster in `directory`, in the first private directory
+    /// that can be used.
     ///
     /// The file name contains a hash of the directory, because clusters in different data
     /// directories can have the same name.
     pub fn socket(&self, name: &str, directory: &Path) -> Result<PathBuf, UserDirError> {
         let hash = crc32c::crc32c(directory.as_os_str().as_bytes());
         let file = format!("{}-{hash:08x}.sock", &name[..name.len().min(24)]);
+        let mut error = None;
+        for root in self.runtime_roots() {
+            let path = root.join(&file);
+            if path.as_os_str().len() <= MAX_SOCKET_PATH {
+                match ensure_private(&root) {
+                    Ok(()) => return Ok(path),
+                    Err(unusable) => error = error.or(Some(unusable)),
+                }
+            }
+        }
+        Err(error.expect("a path below /tmp is short enough"))
+    }
+
+    /// The directories for sockets and locks, the best one first.
+    fn runtime_roots(&self) -> impl Iterator<Item = PathBuf> {
         let runtime = self.runtime.iter().map(|root| root.join("chronik-dev"));
-        let roots = runtime.chain([fallback_runtime()]);
-        let mut candidates = roots.map(|root| root.join(&file));
-        let path = candidates
-            .find(|path| path.as_os_str().len() <= MAX_SOCKET_PATH)
-            .ok_or_else(|| UserDirError::TooLong(fallback_runtime().join(&file)))?;
-        private(path.parent().expect("a joined path has a parent"))?;
-        Ok(path)
+        let own = Self::private_in(&self.temp);
+        runtime.chain([shared_root(), own, self.data_home.join("chronik-dev")])
+    }
+
+    /// The path of this user's directory in a directory that all users share.
+    pub fn private_in(shared: &Path) -> PathBuf {
+        shared.join(format!("chronik-dev-{}", nix::unistd::geteuid()))
     }
 }
 
-/// A per-user directory with a fixed path. It contains the port locks. It also contains a control
-/// socket if there is no runtime directory or the socket's path there is too long.
-fn fallback_runtime() -> PathBuf {
-    PathBuf::from(format!("/tmp/chronik-dev-{}", nix::unistd::geteuid()))
+/// A directory of this user that does not depend on the environment.
+fn shared_root() -> PathBuf {
+    UserDirs::private_in(Path::new("/tmp"))
 }
 
-/// Creates a directory that only this user can access, or checks that an existing one is private.
-fn private(path: &Path) -> Result<(), UserDirError> {
-    match ports::create_private(path) {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(UserDirError::Foreign(path.to_owned())),
-        Err(source) => Err(UserDirError::Io {
-            path: path.to_owned(),
-            source,
-        }),
+/// Creates a directory that only this user can access, or checks that an existing one is private and
+/// can be written.
+pub fn ensure_private(path: &Path) -> Result<(), UserDirError> {
+    let unusable = |source| UserDirError::Io {
+        path: path.to_owned(),
+        source,
+    };
+    if !ports::create_private(path).map_err(unusable)? {
+        return Err(UserDirError::Foreign(path.to_owned()));
     }
+    access(path, AccessFlags::W_OK).map_err(|errno| unusable(errno.into()))
 }
 
 #[cfg(test)]

@@ -144,7 +144,7 @@ impl Drop for Life {
 fn left_over(processes: &[u32]) -> Vec<u32> {
     let give_up = Instant::now() + GONE_WITHIN;
     loop {
-        let alive = |pid: &u32| is_ours(*pid);
+        let alive = |pid: &u32| crate::user::runs(pid.cast_signed()) && is_ours(*pid);
         let left: Vec<u32> = processes.iter().copied().filter(alive).collect();
         if left.is_empty() || Instant::now() > give_up {
             return left;
@@ -153,10 +153,10 @@ fn left_over(processes: &[u32]) -> Vec<u32> {
     }
 }
 
-/// Whether a process runs our binary. A zombie has no `exe` link.
+/// Whether a process runs our binary.
 fn is_ours(pid: u32) -> bool {
-    let binary = std::fs::read_link(format!("/proc/{pid}/exe"));
-    binary.is_ok_and(|path| path.to_string_lossy().contains("chronik-dev"))
+    let ours = crate::user::processes_with(|words, _| words.contains("chronik-dev"));
+    ours.contains(&pid.cast_signed())
 }
 
 /// Kills a supervisor that did not exit. Its nodes exit with it.

@@ -10,10 +10,12 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::commands::report;
 use crate::cli::advice::command;
+use crate::cli::cluster::user_dirs;
 use crate::cli::ui::model::{CommandStatus, Message, TestLoad};
 use crate::client::ErrorCode;
 use crate::client::admin::{Admin, NewTopic};
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
+use crate::supervisor::{ClusterHandle, ClusterName, ControlError, locate, register_profiles};
 
 const TOPIC: &str = "ui-load";
 /// Interval between two records.
@@ -22,15 +24,13 @@ const VALUE: [u8; 100] = [b'.'; 100];
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Produces records until the future is dropped. Reports an error if it cannot start.
-pub async fn run(cluster: String, ports: Vec<u16>, outbox: Sender<Message>) {
-    let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let brokers: Vec<SocketAddr> = ports.into_iter().map(address).collect();
-    let opened = open(&brokers).await;
+pub async fn run(cluster: ClusterName, outbox: Sender<Message>) {
+    let opened = open(&cluster).await;
     let status = match &opened {
         Ok(_) => CommandStatus::Done(String::from("100 records a second; w stops it")),
         Err(reason) => CommandStatus::Failed(reason.clone()),
     };
-    let equivalent = command(&cluster, &format!("produce {TOPIC}"));
+    let equivalent = command(cluster.as_str(), &format!("produce {TOPIC}"));
     report(equivalent, status, &outbox).await;
     match opened {
         Ok(producer) => produce(producer).await,
@@ -38,12 +38,24 @@ pub async fn run(cluster: String, ports: Vec<u16>, outbox: Sender<Message>) {
     }
 }
 
-async fn open(brokers: &[SocketAddr]) -> Result<Producer, String> {
+/// The nodes' own addresses, so that the verdict about an application does not see this load.
+async fn brokers(cluster: &ClusterName) -> Result<Vec<SocketAddr>, ControlError> {
+    let supervisor = ClusterHandle::connect(&user_dirs(), cluster).await?;
+    let spec = locate(&user_dirs(), cluster)?;
+    register_profiles(&spec, Some(&supervisor));
+    let ports = spec.ports.0.iter();
+    Ok(ports
+        .map(|ports| (Ipv4Addr::LOCALHOST, ports.kafka).into())
+        .collect())
+}
+
+async fn open(cluster: &ClusterName) -> Result<Producer, String> {
+    let brokers = brokers(cluster).await.map_err(|error| error.to_string())?;
     let mut last = String::from("there is no broker");
-    for broker in brokers {
+    for broker in &brokers {
         match create(*broker).await {
             Ok(()) => {
-                let settings = ProducerSettings::new(brokers.to_vec(), TOPIC);
+                let settings = ProducerSettings::new(brokers.clone(), TOPIC);
                 let opened = Producer::open(settings, ANSWER_WITHIN).await;
                 return opened.map_err(|error| error.to_string());
             }

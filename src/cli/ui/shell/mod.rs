@@ -242,11 +242,7 @@ impl Shell {
     }
 
     fn start_load(&mut self) {
-        let Some(status) = self.model.status() else {
-            return;
-        };
-        let brokers = status.nodes.iter().map(|node| node.ports.kafka).collect();
-        let load = load::run(self.model.cluster.clone(), brokers, self.outbox.clone());
+        let load = load::run(self.name.clone(), self.outbox.clone());
         self.load = Some(self.tasks.spawn(load));
     }
 

@@ -1,21 +1,13 @@
 //! Metrics of the process, under the names that all Prometheus clients use.
 //!
-//! CPU time comes from `getrusage`. Memory, start time and open files come from Linux's `/proc` and
-//! are left out on other systems. The collector in the `prometheus` crate counts CPU time in whole
-//! seconds, which is too coarse for a node that uses a tenth of a second.
-
-use std::fs;
+//! The collector in the `prometheus` crate works on Linux only. It counts CPU time in whole seconds,
+//! which is too coarse for a node that uses a tenth of a second.
 
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use nix::sys::time::TimeValLike;
-use nix::unistd::{SysconfVar, sysconf};
 
 use super::families::MetricFamilies;
-
-/// Positions of the start time (field 22) and the number of resident pages (field 24) in
-/// `/proc/self/stat`, counted from field 3, which follows the process name.
-const START_TICKS: usize = 22 - 3;
-const RESIDENT_PAGES: usize = 24 - 3;
+use crate::platform::{ProcessInfo, open_files};
 
 pub fn add(families: &mut MetricFamilies) {
     if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
@@ -32,22 +24,22 @@ pub fn add(families: &mut MetricFamilies) {
 }
 
 fn gauges() -> [(&'static str, &'static str, Option<f64>); 4] {
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let own = ProcessInfo::of(std::process::id());
     [
         (
             "process_resident_memory_bytes",
             "Resident memory size in bytes.",
-            resident_bytes(&stat),
+            own.as_ref().map(|own| own.resident_bytes as f64),
         ),
         (
             "process_start_time_seconds",
             "Start time of the process since unix epoch in seconds.",
-            start_seconds(&stat),
+            own.as_ref().map(|own| own.started as f64),
         ),
         (
             "process_open_fds",
             "Number of open file descriptors.",
-            open_files(),
+            open_files().len().checked_sub(1).map(|files| files as f64),
         ),
         (
             "process_max_fds",
@@ -59,47 +51,9 @@ fn gauges() -> [(&'static str, &'static str, Option<f64>); 4] {
     ]
 }
 
-fn resident_bytes(stat: &str) -> Option<f64> {
-    let page = sysconf(SysconfVar::PAGE_SIZE).ok()??;
-    Some(field(stat, RESIDENT_PAGES)? * page as f64)
-}
-
-fn start_seconds(stat: &str) -> Option<f64> {
-    let ticks = sysconf(SysconfVar::CLK_TCK).ok()??;
-    let system = fs::read_to_string("/proc/stat").ok()?;
-    let booted = system
-        .lines()
-        .find_map(|line| line.strip_prefix("btime "))?;
-    let booted: f64 = booted.trim().parse().ok()?;
-    Some(booted + field(stat, START_TICKS)? / ticks as f64)
-}
-
-/// Counts the open files, without the directory handle that this function opens itself.
-fn open_files() -> Option<f64> {
-    let files = fs::read_dir("/proc/self/fd").ok()?.count();
-    Some(files.saturating_sub(1) as f64)
-}
-
-/// Returns a field of `/proc/self/stat`, counted from the one after the process name. The name may
-/// contain anything, so the fields begin after the last parenthesis.
-fn field(stat: &str, position: usize) -> Option<f64> {
-    let (_, fields) = stat.rsplit_once(')')?;
-    fields.split_whitespace().nth(position)?.parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_name_cannot_shift_the_fields() {
-        let numbers: Vec<String> = (4..=26).map(|number| number.to_string()).collect();
-        let line = format!("7 (a) 1 2 (b) S {}", numbers.join(" "));
-        assert_eq!(field(&line, START_TICKS), Some(22.0));
-        assert_eq!(field(&line, RESIDENT_PAGES), Some(24.0));
-        assert_eq!(field("", START_TICKS), None);
-        assert_eq!(field("7 (a) S 1", START_TICKS), None);
-    }
 
     #[test]
     fn this_process_began_before_now_and_holds_memory() {

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 
 use super::SharedProducers;
 use super::pass;
-use crate::node::priority::lower_priority;
 use crate::node::storage::GroupLog;
+use crate::platform::lower_priority;
 
 /// If more partitions wait for a pass, the others try again a second later.
 const QUEUE: usize = 64;

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use nix::sys::statvfs::statvfs;
+use crate::model::defaults::LOW_DISK_SPACE;
+use crate::platform::disk_space;
 
 const QUOTA: &str = "quota";
-/// Below this many free bytes a leader rejects new records. Followers accept them from leaders.
-const LOW: i64 = 64 << 20;
+const LOW: i64 = LOW_DISK_SPACE as i64;
 /// Below this many free bytes followers reject records, too. The rest is for votes, metadata, and
 /// entries that are in the write-ahead log but not in their segments yet.
 const RESERVE: i64 = 32 << 20;
@@ -69,9 +69,7 @@ impl Capacity {
     /// Number of bytes that can be written without exceeding the quota or filling the file system.
     pub fn left(&self) -> i64 {
         // If the file system does not report its free space, writes are allowed until one fails.
-        let free = statvfs(&self.root).map_or(i64::MAX, |found| {
-            (found.blocks_available() * found.fragment_size()) as i64
-        });
+        let free = disk_space(&self.root).map_or(i64::MAX, |space| space.free as i64);
         free.min(self.quota_left.load(Ordering::Relaxed))
     }
 
@@ -82,8 +80,7 @@ impl Capacity {
 
     /// The size of the file system in bytes.
     pub fn total(&self) -> io::Result<i64> {
-        let found = statvfs(&self.root)?;
-        Ok((found.blocks() * found.fragment_size()) as i64)
+        Ok(disk_space(&self.root)?.total as i64)
     }
 
     pub fn space(&self) -> SpaceLevel {

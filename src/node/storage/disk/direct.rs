@@ -5,12 +5,13 @@
 //! writes that block again from memory, so there are no gaps between appends. If the file system
 //! does not support direct I/O, the caller writes and syncs instead.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use super::{Disk, DiskFile, DiskOperation, SECTOR, describe};
+use crate::platform::open_direct;
 
 /// Alignment of memory, file positions and lengths for direct I/O. No disk needs a larger one.
 const BLOCK: usize = 4096;
@@ -31,10 +32,7 @@ impl DirectFile {
     /// Continues `file`, whose content ends at `end`. `None` if the file system does not support
     /// direct I/O.
     pub fn over(file: &DiskFile, end: u64) -> io::Result<Option<Self>> {
-        let full = file.disk.full(&file.path);
-        let mut options = OpenOptions::new();
-        options.write(true);
-        let Ok(direct) = options.custom_flags(flags()).open(full) else {
+        let Some(direct) = open_direct(&file.disk.full(&file.path)) else {
             return Ok(None);
         };
         let mut buffer = AlignedBuffer::new();
@@ -106,18 +104,6 @@ impl DirectFile {
         self.buffer.used = 0;
         Ok(())
     }
-}
-
-#[cfg(target_os = "linux")]
-fn flags() -> i32 {
-    nix::libc::O_DIRECT | nix::libc::O_DSYNC
-}
-
-/// Direct I/O is supported only on Linux. On other systems this flag is invalid, so that opening
-/// the file fails and `DirectFile::over` returns `None`.
-#[cfg(not(target_os = "linux"))]
-fn flags() -> i32 {
-    i32::MIN
 }
 
 /// Memory aligned to a block, and the number of its bytes that are not written yet.

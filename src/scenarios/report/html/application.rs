@@ -31,13 +31,14 @@ pub fn application_html(report: &ApplicationReport) -> String {
         header.top {
             p.product { "chronik-dev" }
             h1 { "Your application " (badge(report.conclusion())) }
+            @if let Some(first) = report.findings.first() { p { (first.message) } }
         }
         main {
-            section.scenario { h2 { "Timeline" } (timeline(report)) }
             section.scenario {
                 h2 { "Findings" }
                 @for it in report.sections() { (section(&it)) }
             }
+            section.scenario { h2 { "Timeline" } (timeline(report)) }
             section.scenario {
                 h2 { "What cannot be seen from outside" }
                 ul { @for it in NOT_VISIBLE { li { (it) } } }
@@ -87,7 +88,7 @@ fn timeline(report: &ApplicationReport) -> Markup {
         ));
         let fetched = traffic.fetches.iter().filter(|it| it.client == client);
         parts.extend(chart(
-            ("consumed", "c1"),
+            ("fetched", "c1"),
             axis,
             fetched.map(|it| (it.at, it.records)),
         ));

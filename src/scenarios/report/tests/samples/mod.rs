@@ -118,7 +118,7 @@ impl SampleRun {
         });
         Header {
             engine: None,
-            limits: Some(Scenario::LeaderFailover.limits(&Engine::Own)),
+            limits: Some(Scenario::LeaderFailover.limits(&Engine::Own, std::time::Duration::ZERO)),
             version: VERSION,
             scenario: self.scenario.to_owned(),
             seed: 42,

@@ -1,4 +1,4 @@
-//! Replaces `splice.rs` on systems other than Linux. Opening a pipe fails, so all bytes are copied.
+//! Only Linux has `splice`. Opening a pipe fails, so all bytes are copied.
 
 use std::io;
 

@@ -1,5 +1,5 @@
 //! Moves large transfers from socket to socket through a pipe, without copying them through our
-//! memory (Linux).
+//! memory.
 //!
 //! Measured on loopback, per GiB: 0.2-0.3 s of CPU, against 0.4-0.5 s with copies of 64 KiB. For
 //! small messages the pipe costs more than the copy, so it is used only after a read that filled

@@ -1,0 +1,35 @@
+//! The expected identity and the API version limits of the brokers at some addresses.
+//!
+//! The table is global, because every client connects again by itself, also to addresses that it has
+//! learned from Metadata. Each new connection looks here, so none can skip the check of identity.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use futures::future::BoxFuture;
+
+static PROFILES: RwLock<BTreeMap<SocketAddr, BrokerProfile>> = RwLock::new(BTreeMap::new());
+
+/// Gets the cluster id that a broker reports, and says whether it is the expected broker.
+pub type IdentityCheck = Arc<dyn Fn(Option<String>) -> BoxFuture<'static, bool> + Send + Sync>;
+
+#[derive(Clone, Default)]
+pub struct BrokerProfile {
+    /// By API key: the highest version that works, if the broker offers higher ones.
+    pub max_versions: BTreeMap<i16, i16>,
+    pub identity: Option<IdentityCheck>,
+}
+
+impl BrokerProfile {
+    /// Applies to all later connections of this process to the address.
+    pub fn register(self, addr: SocketAddr) {
+        let mut profiles = PROFILES.write().unwrap_or_else(PoisonError::into_inner);
+        profiles.insert(addr, self);
+    }
+
+    pub(super) fn of(addr: SocketAddr) -> Self {
+        let profiles = PROFILES.read().unwrap_or_else(PoisonError::into_inner);
+        profiles.get(&addr).cloned().unwrap_or_default()
+    }
+}

@@ -1,0 +1,51 @@
+//! Everything that differs between operating systems.
+//!
+//! `linux` and `portable` have the same items. `portable` is for macOS. The feature `portable` selects
+//! it on Linux too, so that its code is tested there.
+
+#[cfg_attr(
+    all(target_os = "linux", not(feature = "portable")),
+    path = "linux/mod.rs"
+)]
+#[cfg_attr(
+    any(not(target_os = "linux"), feature = "portable"),
+    path = "portable/mod.rs"
+)]
+mod system;
+
+mod process;
+
+use std::io;
+use std::path::Path;
+
+pub use process::{ProcessInfo, open_files};
+pub use system::{
+    HAS_CONTAINER_BRIDGE, HAS_LOOPBACK_RANGE, HAS_PARENT_DEATH_SIGNAL, HOLDS_PORTS,
+    MAX_SOCKET_PATH, Pipe, die_with_parent, ignores_hangup, listening_pid, lower_priority,
+    open_direct,
+};
+
+/// The bytes of a file system.
+#[derive(Debug, Clone, Copy)]
+pub struct DiskSpace {
+    /// What a user who is not root may still write.
+    pub free: u64,
+    pub total: u64,
+}
+
+/// The space of the file system that contains `path`.
+pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
+    let found = rustix::fs::statvfs(path)?;
+    if found.f_blocks == 0 {
+        return Err(io::Error::other("the file system does not report its size"));
+    }
+    Ok(DiskSpace {
+        free: found.f_bavail.saturating_mul(found.f_frsize),
+        total: found.f_blocks.saturating_mul(found.f_frsize),
+    })
+}
+
+/// The load average of the last minute, if the system provides it.
+pub fn load_average() -> Option<f64> {
+    Some(sysinfo::System::load_average().ok()?.one)
+}

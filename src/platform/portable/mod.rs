@@ -1,0 +1,56 @@
+//! The code for macOS, which also runs on Linux. The items of `linux` have the documentation.
+
+mod splice;
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use listeners::{Listener, SocketState};
+
+pub use splice::Pipe;
+
+/// macOS drops a connection to a socket that is bound but does not listen, instead of refusing it.
+/// Clients and the failure detector need the refusal, so only lock files reserve a port.
+pub const HOLDS_PORTS: bool = false;
+pub const HAS_PARENT_DEATH_SIGNAL: bool = false;
+/// macOS has only 127.0.0.1.
+pub const HAS_LOOPBACK_RANGE: bool = false;
+/// Containers run in a virtual machine that forwards to the loopback address.
+pub const HAS_CONTAINER_BRIDGE: bool = false;
+pub const MAX_SOCKET_PATH: usize = 103;
+
+#[expect(clippy::unnecessary_wraps, reason = "on Linux it can fail")]
+pub fn die_with_parent() -> io::Result<()> {
+    Ok(())
+}
+
+/// The caller writes and syncs instead. On macOS, a sync of Rust's standard library is `F_FULLFSYNC`,
+/// the only one that survives a power loss.
+pub fn open_direct(_path: &Path) -> Option<File> {
+    None
+}
+
+/// `setpriority` would slow down the whole process.
+pub fn lower_priority() {}
+
+pub fn listening_pid(port: u16) -> Option<u32> {
+    let conflicts = |one: &Listener| {
+        let ip = one.socket.ip().to_canonical();
+        one.state == SocketState::Listen
+            && one.socket.port() == port
+            && (ip.is_loopback() || ip.is_unspecified())
+    };
+    let all = listeners::get_all().ok()?.into_iter();
+    all.filter(conflicts).map(|one| one.process.pid).min()
+}
+
+/// A child inherits an ignored signal, and `sigaction` needs unsafe code.
+#[expect(clippy::disallowed_methods, reason = "the shell exits at once")]
+pub fn ignores_hangup() -> bool {
+    let mut shell = std::process::Command::new("/bin/sh");
+    shell
+        .args(["-c", "kill -s HUP $$"])
+        .status()
+        .is_ok_and(|exit| exit.success())
+}

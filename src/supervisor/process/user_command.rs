@@ -1,0 +1,119 @@
+//! The command of `run`, with the processes that it starts.
+
+#![expect(clippy::disallowed_methods, reason = "this module spawns")]
+
+use std::ffi::OsString;
+use std::io::{self, IsTerminal};
+use std::process::{ExitStatus, Stdio};
+
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use tokio::process::{Child, Command};
+
+use super::spawn::ExitWatcher;
+
+/// Where a user's command writes its stdout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StdoutTarget {
+    Stdout,
+    /// To our stderr, because our stdout is used for JSON output.
+    Stderr,
+}
+
+/// The process group of a user's command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProcessGroup {
+    /// The command can read the terminal, and gets its Ctrl-C.
+    Ours,
+    /// All processes of the command can be signalled together. Its stdin is no terminal, because
+    /// reading that would stop it.
+    New,
+}
+
+/// A running command. It is killed with its descendants if this process exits in any way.
+#[derive(Debug)]
+pub struct UserCommand {
+    child: Child,
+    pub group: ProcessGroup,
+    watcher: Option<ExitWatcher>,
+}
+
+/// Whether this process has a controlling terminal.
+pub fn has_terminal() -> bool {
+    std::fs::File::open("/dev/tty").is_ok()
+}
+
+impl UserCommand {
+    /// Spawns a program with its arguments, and with additional environment variables.
+    pub fn spawn(
+        words: &[OsString],
+        environment: &[(&str, String)],
+        stdout: StdoutTarget,
+        group: ProcessGroup,
+    ) -> io::Result<Self> {
+        let (program, arguments) = words
+            .split_first()
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "no command"))?;
+        let mut command = Command::new(program);
+        command
+            .args(arguments)
+            .envs(environment.iter().map(|(key, value)| (key, value)))
+            .kill_on_drop(true);
+        if group == ProcessGroup::New {
+            command.process_group(0);
+            if io::stdin().is_terminal() {
+                command.stdin(Stdio::null());
+            }
+        }
+        if stdout == StdoutTarget::Stderr {
+            command.stdout(io::stderr());
+        }
+        let child = command.spawn()?;
+        let watcher = signalling_all(&child, Signal::SIGKILL)?;
+        Ok(Self {
+            child,
+            group,
+            watcher,
+        })
+    }
+
+    /// Signals the command and the processes that it has started.
+    pub async fn signal_all(&self, signal: Signal) -> io::Result<()> {
+        match signalling_all(&self.child, signal)? {
+            Some(watcher) => watcher.run().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until the command has exited, and kills what is left of its own process group. It can be
+    /// called again after a cancellation.
+    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
+        let own_group = self.child.id().filter(|_| self.group == ProcessGroup::New);
+        let exit = self.child.wait().await;
+        if let Some(leader) = own_group {
+            // This fails if the group is empty. Otherwise its id has not been reused.
+            let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGKILL);
+        }
+        if let Some(watcher) = self.watcher.take() {
+            watcher.cancel().await;
+        }
+        exit
+    }
+}
+
+/// A watcher that signals the process group that a child leads, if any, and the child's descendants
+/// outside it. Those need `pgrep`. SIGCONT lets a stopped process handle the signal. `None` if the child
+/// was reaped.
+fn signalling_all(child: &Child, signal: Signal) -> io::Result<Option<ExitWatcher>> {
+    let name = signal.as_str().trim_start_matches("SIG");
+    let script = format!(
+        r#"tree() {{ echo "$1"; for child in $(pgrep -P "$1"); do tree "$child"; done; }}
+        members=$(kill -s 0 -- "-$1" && echo "$1" && pgrep -g "$1")
+        others=$(tree "$1" | grep -vxF "$members")
+        for signal in {name} CONT; do kill -s $signal -- "-$1" $others; done"#
+    );
+    child
+        .id()
+        .map(|pid| ExitWatcher::spawn(&script, &pid.to_string()))
+        .transpose()
+}

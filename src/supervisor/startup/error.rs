@@ -1,0 +1,112 @@
+//! The errors of a cluster's start.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::model::{ClusterId, NodePorts};
+use crate::ports::{BindError, LeaseError, LockError, PortTaken};
+use crate::supervisor::state_dir::name::ClusterName;
+use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
+use crate::supervisor::state_dir::{DirectoryError, list};
+
+/// Why a cluster cannot be started.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// Another supervisor already runs this cluster. Send the request to that one.
+    #[error("cluster {0} is already running")]
+    Running(ClusterName),
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    /// The request contradicts the stored cluster.
+    #[error("cluster {cluster} already exists with {stored}, but {asked} was requested")]
+    Mismatch {
+        cluster: String,
+        /// What the stored cluster has, such as "3 nodes".
+        stored: String,
+        /// What the request wants instead, such as "5".
+        asked: String,
+    },
+    /// The request names other ports than the running cluster has.
+    #[error(
+        "cluster {cluster} is running with port base {base}, and only a stopped cluster can move"
+    )]
+    RunsElsewhere { cluster: ClusterName, base: u16 },
+    #[error("engine {engine} runs with at most --nodes {most}")]
+    TooManyNodes { engine: String, most: u16 },
+    /// The directory in the request belongs to another cluster.
+    #[error("{} is the directory of cluster {found} (id {id}), not of {asked}", path.display())]
+    WrongCluster {
+        path: PathBuf,
+        /// The name of the cluster in the directory.
+        found: String,
+        id: ClusterId,
+        /// The name in the request.
+        asked: ClusterName,
+    },
+    /// A port of the cluster is taken.
+    #[error(transparent)]
+    PortTaken(#[from] PortConflict),
+    /// A port is taken that the engine uses in every plan.
+    #[error("{0}; the engine cannot use another one")]
+    FixedPortTaken(PortConflict),
+    /// The ports cannot be leased, for another reason than [`Self::PortTaken`].
+    #[error(transparent)]
+    NodePorts(LeaseError),
+    /// The relays for clients cannot get their ports.
+    #[error(transparent)]
+    ClientPorts(#[from] BindError),
+    /// The directory of port locks cannot be used.
+    #[error(transparent)]
+    Locks(#[from] LockError),
+    /// The directory of the control socket cannot be used.
+    #[error(transparent)]
+    Place(#[from] UserDirError),
+    /// A system call failed.
+    #[error("cannot {doing}")]
+    System {
+        /// The operation that failed, such as "bind the control socket".
+        doing: &'static str,
+        source: io::Error,
+    },
+    /// The cluster ran, but its ephemeral directory could not be removed.
+    #[error("cannot remove the ephemeral cluster")]
+    Remove(#[source] DirectoryError),
+}
+
+/// A port that a cluster needs and another process uses.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{taken}{}", by(user.as_ref()))]
+pub struct PortConflict {
+    /// The port, and the process that uses it.
+    pub taken: PortTaken,
+    /// The running cluster of this user that uses the port; `None` if there is none.
+    pub user: Option<ClusterName>,
+    /// The stored cluster that needs the port. `None` for a new cluster.
+    pub stored: Option<ClusterName>,
+}
+
+fn by(user: Option<&ClusterName>) -> String {
+    user.map_or_else(String::new, |user| format!(" (cluster {user})"))
+}
+
+impl PortConflict {
+    /// Finds the running cluster of this user that uses the port.
+    pub fn new(user_dirs: &UserDirs, stored: Option<ClusterName>, taken: PortTaken) -> Self {
+        // The result only adds detail to an error, so clusters that cannot be read are skipped.
+        let clusters = list(user_dirs).unwrap_or_default().into_iter();
+        // Skip the cluster that is being started: the caller holds its lock, so it would seem to be
+        // running.
+        let others = clusters.filter(|entry| Some(&entry.name) != stored.as_ref());
+        let user = others.filter(|entry| entry.dir.is_locked()).find(|entry| {
+            let spec = entry.dir.load_spec().ok().flatten();
+            let plan = spec.map(|spec| spec.ports.0).unwrap_or_default();
+            let mut ports = plan.iter().flat_map(NodePorts::services);
+            ports.any(|(_, port)| port == taken.port)
+        });
+        Self {
+            user: user.map(|entry| entry.name),
+            taken,
+            stored,
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! The launcher in CI containers and under other programs: odd directories, signals and process 1.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+
+use crate::user::{Foreground, User, base, gone_within, processes_with, talk};
+use crate::wait::until;
+
+const SOON: Duration = Duration::from_secs(20);
+
+#[test]
+fn run_works_without_a_home_that_can_be_written() {
+    let user = User::new();
+    let mut run = user.command(&["run", "--nodes", "1", "--", "true"]);
+    let output = run
+        .env_remove("XDG_DATA_HOME")
+        .env("HOME", "/dev/null")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", talk(&output));
+}
+
+#[test]
+fn a_directory_that_cannot_be_written_is_named() {
+    let user = User::new();
+    for variable in ["TMPDIR", "XDG_DATA_HOME"] {
+        for words in [&["run", "--", "true"][..], &["scenario", "clean-startup"]] {
+            let output = user
+                .command(words)
+                .env(variable, "/dev/null/here")
+                .output()
+                .unwrap();
+            let said = talk(&output);
+            assert!(
+                said.starts_with("exit Some(5)")
+                    && said.contains("/dev/null/here")
+                    && said.contains(variable),
+                "{said}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_failed_run_keeps_its_logs_and_nothing_else() {
+    let user = User::new();
+    let dying = user.file("e.toml", "name = 'dying'\ncommand = ['false']");
+    for words in [
+        &["run", "--", "false"][..],
+        &["run", "--engine", &dying, "--", "true"],
+    ] {
+        let said = talk(&user.run(words));
+        let (_, rest) = said
+            .split_once("logs are kept in ")
+            .unwrap_or_else(|| panic!("{said}"));
+        let node = Path::new(rest.lines().next().unwrap()).join("node-1");
+        let files: Vec<_> = node
+            .read_dir()
+            .unwrap()
+            .map(|file| file.unwrap().file_name())
+            .collect();
+        assert_eq!(files, ["node.log"]);
+    }
+    assert_eq!(user.data(&["ls"]), serde_json::json!([]));
+}
+
+/// Waits for the shell that ends the command of a killed `run`. It starts a moment after the command.
+async fn command_is_watched(user: &User) {
+    let home = user.path("").display().to_string();
+    until("run has started its watcher", async || {
+        let watchers =
+            processes_with(|words, env| words.contains("pgrep -P") && env.contains(&home));
+        watchers
+            .first()
+            .copied()
+            .ok_or_else(|| String::from("there is none"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_children_of_a_command_end_with_run() {
+    let user = User::new();
+    for signal in [Signal::SIGTERM, Signal::SIGKILL] {
+        let mut run = user.spawn(&[
+            "run",
+            "--nodes",
+            "1",
+            "--",
+            "sh",
+            "-c",
+            // `timeout` has a process group of its own.
+            "timeout 100 sh -c 'echo $$; exec sleep 100'; true",
+        ]);
+        let sleep = run.ready().parse().unwrap();
+        command_is_watched(&user).await;
+        run.signal(signal);
+        gone_within(&[sleep, run.child.id().cast_signed()], SOON);
+    }
+}
+
+/// `script` provides the terminal. The command ignores the SIGHUP of a terminal that is closed.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn on_a_terminal_the_children_of_a_command_end_with_run() {
+    let user = User::new();
+    let run = r#"exec chronik-dev run --nodes 1 -- sh -c 'trap "" HUP; sleep 100 & echo pids $PPID $!; wait'"#;
+    for signal in [Signal::SIGTERM, Signal::SIGKILL] {
+        let mut command = user.shell(r#"exec script -qec "$RUN" /dev/null"#);
+        command.env("RUN", run).stdin(Stdio::piped());
+        let mut script = Foreground::spawn(command);
+        let mut lines = script.stdout.by_ref().map(Result::unwrap);
+        let line = lines.find(|line| line.contains("pids ")).unwrap();
+        let pids = line.split_whitespace().rev().take(2);
+        let pids: Vec<i32> = pids.map(|pid| pid.parse().unwrap()).collect();
+        command_is_watched(&user).await;
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pids[1]), signal).unwrap();
+        gone_within(&pids, SOON);
+    }
+}
+
+#[test]
+fn a_command_reads_the_stdin_of_run() {
+    let user = User::new();
+    let mut command = user.command(&["run", "--nodes", "1", "--", "cat"]);
+    command.stdin(Stdio::piped());
+    let mut run = Foreground::spawn(command);
+    run.child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(b"line\n")
+        .unwrap();
+    assert_eq!(run.ready(), "line");
+    assert!(run.child.wait().unwrap().success());
+}
+
+#[test]
+fn a_cluster_under_nohup_survives_a_hangup() {
+    let user = User::new();
+    let script = format!("exec nohup chronik-dev up --nodes 1 --port-base {}", base());
+    let mut up = Foreground::spawn(user.shell(&script));
+    up.ready();
+    up.signal(Signal::SIGHUP);
+    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["down"]);
+    assert!(up.child.wait().unwrap().success());
+}
+
+/// Runs a script as root of new user, mount and process namespaces. `None` where they are forbidden.
+fn in_container(user: &User, script: &str) -> Option<String> {
+    let unshare = "unshare --user --map-root-user --mount --pid --fork --mount-proc";
+    if !user
+        .shell(&format!("{unshare} true"))
+        .output()
+        .unwrap()
+        .status
+        .success()
+    {
+        // The test runner would hide what `eprintln!` prints in a test that passes.
+        let notice = b"not tested: this system allows no namespaces\n";
+        io::stderr().write_all(notice).unwrap();
+        return None;
+    }
+    let mut shell = user.shell(&format!(r#"{unshare} sh -c "$SCRIPT""#));
+    Some(talk(&shell.env("SCRIPT", script).output().unwrap()))
+}
+
+#[test]
+fn a_small_temporary_directory_is_named() {
+    let script = "mount -t tmpfs -o size=64m none $TMPDIR && chronik-dev run -- true";
+    let user = User::new();
+    if let Some(said) = in_container(&user, script) {
+        let expected = format!("{} has 63 MiB free", user.path("tmp").display());
+        assert!(
+            said.starts_with("exit Some(5)") && said.contains(&expected),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn as_process_one_run_reaps_orphans_and_returns_the_exit_code() {
+    let orphan = "pid=$(true & echo $!); while kill -0 $pid; do sleep 0.01; done; exit 42";
+    let script = format!("exec chronik-dev run --nodes 1 -- timeout 20 sh -c '{orphan}'");
+    if let Some(said) = in_container(&User::new(), &script) {
+        assert!(said.starts_with("exit Some(42)"), "{said}");
+    }
+}
+
+#[test]
+fn a_temporary_directory_that_is_not_utf_8_is_named() {
+    let script = r#"TMPDIR="$TMPDIR/$(printf '\377')" chronik-dev run -- true"#;
+    let said = talk(&User::new().shell(script).output().unwrap());
+    assert!(
+        said.starts_with("exit Some(5)") && said.contains("not valid UTF-8"),
+        "{said}"
+    );
+}

@@ -1,0 +1,175 @@
+//! A cluster is its id, not its address: commands reach the cluster that they name, or none.
+
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use crate::user::{Foreground, User, base, gone_within, pids, supervisor, talk};
+
+const SOON: Duration = Duration::from_secs(20);
+
+fn kafka_port(status: &Value) -> String {
+    status["nodes"][0]["ports"]["kafka"].to_string()
+}
+
+/// Stops `dev`, and starts `other` with the topic `orders` on its ports.
+fn replace(user: &User, dev: &Value) {
+    user.ok(&["down"]);
+    user.ok(&[
+        "up",
+        "-d",
+        "--cluster",
+        "other",
+        "--port-base",
+        &kafka_port(dev),
+    ]);
+    user.ok(&["topic", "create", "orders", "--cluster", "other"]);
+}
+
+#[test]
+fn a_command_for_a_stopped_cluster_does_not_reach_the_one_on_its_ports() {
+    let user = User::new();
+    replace(&user, &user.up(&[]));
+    for command in [
+        "topic delete orders",
+        "topic list",
+        "produce orders --count 1",
+        "consume orders",
+        "search orders",
+        "bench",
+    ] {
+        user.fails(&command.split(' ').collect::<Vec<_>>(), 6, "not running");
+    }
+    assert!(talk(&user.run(&["env"])).contains("is not running"));
+    assert!(
+        user.ok(&["topic", "list", "--cluster", "other"])
+            .contains("orders")
+    );
+}
+
+#[test]
+fn a_running_command_does_not_continue_in_the_cluster_that_takes_over_its_ports() {
+    let user = User::new();
+    let dev = user.up(&[]);
+    user.ok(&["topic", "create", "orders"]);
+    user.run_with(&["produce", "orders"], b"first\n");
+    let mut consumer = user.spawn(&["consume", "orders", "--from-beginning", "--follow"]);
+    assert_eq!(consumer.ready(), "first");
+    consumer.signal(Signal::SIGSTOP);
+    replace(&user, &dev);
+    user.ok(&["produce", "orders", "--count", "100", "--cluster", "other"]);
+    consumer.signal(Signal::SIGCONT);
+    gone_within(&[consumer.child.id().cast_signed()], 3 * SOON);
+    assert_eq!(consumer.stdout.by_ref().count(), 0);
+}
+
+#[test]
+fn a_new_cluster_leaves_the_ports_of_a_stopped_one_free() {
+    let user = User::new();
+    let dev = user.data(&["up", "-d", "--nodes", "1"]);
+    user.ok(&["down"]);
+    for more in [&["--cluster", "a"][..], &["--cluster", "b", "--ephemeral"]] {
+        let other = user.data(&[&["up", "-d", "--nodes", "1"], more].concat());
+        assert_ne!(kafka_port(&other), kafka_port(&dev));
+    }
+}
+
+#[test]
+fn the_cluster_of_a_test_library_has_random_ports() {
+    let user = User::new();
+    let mut command = user.command(&["up", "--ephemeral", "--until-stdin-closes", "--json"]);
+    command.stdin(std::process::Stdio::piped());
+    let mut up = Foreground::spawn(command);
+    let ready: Value = serde_json::from_str(&up.ready()).unwrap();
+    assert!(
+        kafka_port(&ready["data"]).parse::<u16>().unwrap() >= 15_000,
+        "{ready}"
+    );
+    user.ok(&["down"]);
+}
+
+#[test]
+fn a_stopped_cluster_moves_with_its_records() {
+    let user = User::new();
+    let before = user.up(&[]);
+    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["produce", "orders", "--count", "10"]);
+    user.fails(
+        &["up", "-d", "--port-base", &base()],
+        2,
+        "only a stopped cluster can move",
+    );
+    user.ok(&["down"]);
+    let moved = user.up(&[]);
+    assert_ne!(kafka_port(&moved), kafka_port(&before));
+    user.ok(&["down"]);
+    assert_eq!(kafka_port(&user.data(&["up", "-d"])), kafka_port(&moved));
+    let records = user.ok(&["consume", "orders", "--from-beginning", "--max", "10"]);
+    assert_eq!(records.lines().count(), 10);
+}
+
+#[test]
+fn a_cluster_is_found_in_another_environment_and_without_its_runtime_files() {
+    let user = User::new();
+    let status = user.up(&["--nodes", "1"]);
+    let mut elsewhere = user.command(&["status"]);
+    elsewhere.env_remove("XDG_RUNTIME_DIR").env_remove("TMPDIR");
+    assert!(elsewhere.output().unwrap().status.success());
+    for removed in ["run/chronik-dev", "run"] {
+        std::fs::remove_dir_all(user.path(removed)).unwrap();
+        user.ok(&["status"]);
+    }
+    std::fs::remove_file(user.cluster().join("control")).unwrap();
+    user.ok(&["down"]);
+    gone_within(&[supervisor(&status)], SOON);
+}
+
+#[test]
+fn a_supervisor_without_its_data_directory_exits() {
+    for more in [&[][..], &["--ephemeral"]] {
+        let user = User::new();
+        let status = user.up(more);
+        std::fs::rename(user.path("data"), user.path("moved")).unwrap();
+        gone_within(&[pids(&status), vec![supervisor(&status)]].concat(), SOON);
+    }
+}
+
+#[test]
+fn a_name_does_not_reach_the_cluster_that_has_taken_over_its_directory() {
+    let user = User::new();
+    let dir = user.path("chosen").display().to_string();
+    user.up(&["--nodes", "1", "--data-dir", &dir]);
+    user.ok(&["down"]);
+    std::fs::remove_dir_all(&dir).unwrap();
+    user.up(&["--nodes", "1", "--data-dir", &dir, "--cluster", "other"]);
+    user.fails(&["topic", "list", "--cluster", "dev"], 6, "no cluster dev");
+    user.ok(&["down", "--cluster", "other"]);
+    user.run(&["down", "--wipe", "--cluster", "dev"]);
+    let said = talk(&user.run(&["up", "-d", "--port-base", &base(), "--cluster", "dev"]));
+    assert!(said.contains(&format!("no longer in {dir}")), "{said}");
+    assert!(user.path("chosen/node-1/data").exists());
+}
+
+#[test]
+fn a_wipe_keeps_the_files_of_the_user() {
+    let user = User::new();
+    let dir = user.path("project");
+    user.up(&["--nodes", "1", "--data-dir", dir.to_str().unwrap()]);
+    user.file("project/node-modules", "");
+    user.ok(&["down", "--wipe"]);
+    let left = std::fs::read_dir(dir).unwrap();
+    let left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(left, ["node-modules"]);
+}
+
+#[tokio::test]
+async fn a_running_cluster_restores_its_marker() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    let marker = user.cluster().join(".chronik-dev");
+    std::fs::remove_file(&marker).unwrap();
+    let is_back = async || std::fs::metadata(&marker).map_err(|error| error.to_string());
+    crate::wait::until("the marker", is_back).await;
+    user.ok(&["down"]);
+}

@@ -1,0 +1,72 @@
+//! `up`, `run` and `scenario` share the options of a cluster, and ignore none of them.
+
+use crate::user::{User, base, talk};
+
+#[test]
+fn run_takes_nodes_ports_and_settings_as_options_and_as_variables() {
+    let user = User::new();
+    let script = "sh -c 'echo $BOOTSTRAP_SERVERS; chronik-dev topic create t; chronik-dev topic describe t --json'";
+    for form in [
+        "chronik-dev run --nodes 1 --port-base PORT_NUMBER --set num.partitions=7",
+        "CHRONIK_NODES=1 CHRONIK_PORT_BASE=PORT_NUMBER CHRONIK_SET=num.partitions=7 chronik-dev run",
+    ] {
+        let port = base();
+        let output = user
+            .shell(&format!(
+                "{} -- {script}",
+                form.replace("PORT_NUMBER", &port)
+            ))
+            .output()
+            .unwrap();
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let (address, topic) = stdout
+            .split_once('\n')
+            .unwrap_or_else(|| panic!("{}", talk(&output)));
+        assert_eq!(address, format!("127.0.0.1:{port}"));
+        let topic: serde_json::Value = serde_json::from_str(topic).unwrap();
+        assert_eq!(topic["data"]["partitions"].as_array().unwrap().len(), 7);
+    }
+}
+
+#[test]
+fn scenario_applies_an_option_or_refuses_it() {
+    let user = User::new();
+    let status = user.up(&["--nodes", "1"]);
+    let taken = status["nodes"][0]["ports"]["kafka"].to_string();
+    user.fails(
+        &["scenario", "clean-startup", "--port-base", &taken],
+        5,
+        "is taken",
+    );
+    let existing = ["scenario", "clean-startup", "--cluster", "dev"];
+    for (variable, value) in [
+        ("CHRONIK_NODES", "3"),
+        ("CHRONIK_PORT_BASE", "1234"),
+        ("CHRONIK_SET", "num.partitions=7"),
+    ] {
+        let output = user
+            .command(&existing)
+            .env(variable, value)
+            .output()
+            .unwrap();
+        assert!(
+            output.status.code() == Some(2) && talk(&output).contains(variable),
+            "{}",
+            talk(&output)
+        );
+    }
+    user.ok(&[&existing[..], &["--nodes", "1", "--port-base", &taken]].concat());
+}
+
+#[test]
+fn set_adds_to_its_variable_and_an_empty_variable_is_ignored() {
+    let user = User::new();
+    let variables = "CHRONIK_NODES= CHRONIK_ENGINE= CHRONIK_SET=num.partitions=7";
+    let script = "chronik-dev topic create t; chronik-dev topic describe t --json";
+    let run =
+        format!("{variables} chronik-dev run --set log.retention.ms=1000 -- sh -c '{script}'");
+    let output = user.shell(&run).output().unwrap();
+    let topic = serde_json::from_slice::<serde_json::Value>(&output.stdout);
+    let topic = topic.unwrap_or_else(|_| panic!("{}", talk(&output)));
+    assert_eq!(topic["data"]["partitions"].as_array().unwrap().len(), 7);
+}

@@ -1,0 +1,105 @@
+//! READY counts only ready nodes, and client commands work while a minority of the nodes is down.
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::user::{User, pids};
+
+#[test]
+fn up_starts_dead_nodes_and_resumes_paused_ones() {
+    let user = User::new();
+    let before = pids(&user.up(&[]));
+    user.ok(&["kill", "1"]);
+    user.ok(&["pause", "2"]);
+    assert!(
+        user.ok(&["up", "-d"])
+            .starts_with("READY cluster=dev nodes=3 ")
+    );
+    let after = pids(&user.data(&["status", "--exit-code"]));
+    assert!(
+        after[0] != before[0] && after[1..] == before[1..],
+        "{before:?} {after:?}"
+    );
+}
+
+#[test]
+fn nodes_that_cannot_start_again_are_an_error() {
+    let user = User::new();
+    user.up(&[]);
+    user.ok(&["kill", "1,2"]);
+    for file in ["node.json", "node.json.copy"] {
+        std::fs::write(user.cluster().join("node-1/data").join(file), "damaged").unwrap();
+    }
+    user.fails(&["up", "-d"], 4, "node-1 exited while starting");
+    assert!(
+        user.ok(&["up", "-d", "--wait", "quorum"])
+            .starts_with("READY cluster=dev nodes=2 ")
+    );
+}
+
+#[tokio::test]
+async fn an_isolated_node_is_not_counted_as_ready() {
+    let user = User::new();
+    user.up(&[]);
+    user.ok(&["net", "partition", "1", "2,3"]);
+    crate::wait::until("node-1 alone is not ready", async || {
+        let line = user.ok(&["up", "-d", "--wait", "none"]);
+        line.starts_with("READY cluster=dev nodes=2 ")
+            .then_some(())
+            .ok_or(line)
+    })
+    .await;
+    user.fails(&["up", "-d"], 3, "net heal");
+}
+
+#[test]
+fn every_client_command_works_while_the_first_node_is_paused_or_down() {
+    let user = User::new();
+    user.up(&[]);
+    for (fault, topic) in [("pause", "a"), ("kill", "b")] {
+        user.ok(&[
+            "topic",
+            "create",
+            topic,
+            "--config",
+            "searchable.enabled=true",
+        ]);
+        user.ok(&[fault, "1"]);
+        for command in [
+            "produce TOPIC --count 10",
+            "consume TOPIC --from-beginning --max 10",
+            "consume TOPIC --from-beginning --max 10 --group TOPIC",
+            "search TOPIC",
+            "topic describe TOPIC",
+            "topic alter TOPIC --partitions 4",
+            "topic create TOPIC2",
+            "topic list",
+            "topic delete TOPIC",
+            "bench --messages 100",
+            "metrics --over 10ms",
+            "status",
+        ] {
+            user.ok(&command
+                .replace("TOPIC", topic)
+                .split(' ')
+                .collect::<Vec<_>>());
+        }
+        user.ok(&["up", "-d"]);
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_another_program_stops_counts_as_paused() {
+    let user = User::new();
+    let node = Pid::from_raw(pids(&user.up(&["--nodes", "1"]))[0]);
+    for (signal, is_paused) in [(Signal::SIGSTOP, true), (Signal::SIGCONT, false)] {
+        kill(node, signal).unwrap();
+        crate::wait::until("the status follows the process", async || {
+            let state = user.data(&["status"])["nodes"][0]["state"].clone();
+            ((state == "paused") == is_paused)
+                .then_some(())
+                .ok_or(state.to_string())
+        })
+        .await;
+    }
+}

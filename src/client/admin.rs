@@ -29,6 +29,8 @@ use crate::model::{NodeId, TopicId};
 pub use configs::{ConfigEntry, ConfigSource};
 pub use offsets::group_id;
 pub use offsets::{Coordinator, CoordinatorOf, OffsetSpec};
+#[cfg(test)]
+pub use view::BrokerEndpoint;
 pub use view::resolve;
 pub use view::{ClusterView, LeaderlessPartition, PartitionView, TopicView, leaderless};
 

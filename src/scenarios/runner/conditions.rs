@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::agreement;
 use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
-use crate::client::http;
+use crate::client::{Connection, http};
 use crate::model::{Invariant, NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
 use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{ClientKind, TopicPartition};
@@ -347,22 +348,30 @@ impl ScenarioRun {
     ) -> Result<ClusterView, ScenarioError> {
         let in_sync = async || {
             let mut views = self.views().await?;
-            let first = views.first().and_then(|(_, view)| view.topic(topic));
-            for (node, view) in &views {
-                let found = view.topic(topic);
-                let found = found.ok_or_else(|| format!("{node} does not list {topic}"))?;
-                let mut replicas = found.partitions.iter();
-                let whole = found.error.is_none()
-                    && found.partitions.len() == partitions as usize
-                    && replicas.all(|it| it.leader.is_some() && it.isr.len() == it.replicas.len());
-                if !whole || Some(found) != first {
-                    return Err(format!("{node} reports {:?}", found.partitions));
-                }
-            }
+            agreement::in_sync(&views, topic, partitions)?;
             let last = views.pop().map(|(_, view)| view);
             last.ok_or_else(|| String::from("the cluster has no nodes"))
         };
         until("all replicas are in sync again", self.limit(), in_sync).await
+    }
+
+    /// Waits until each node's Metadata leads a client to all brokers of the same cluster.
+    pub async fn addresses_work(&self) -> Result<(), ScenarioError> {
+        until(
+            "every node lists the right addresses",
+            self.limit(),
+            async || {
+                let views = self.views().await?;
+                for (node, addr) in agreement::other_addresses(&views, &self.context.brokers)? {
+                    let connected = Connection::open(addr, self.timeout()).await;
+                    connected.map_err(|error| {
+                        format!("{node} lists an address that does not work: {error}")
+                    })?;
+                }
+                Ok(())
+            },
+        )
+        .await
     }
 
     pub async fn all_listed(&self) -> Result<(), ScenarioError> {

@@ -1,9 +1,10 @@
 //! Records whether a scenario's own expectations are met, and the exceptions that it makes to the
 //! check of progress.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 
 use super::scenario_run::ScenarioRun;
 use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
@@ -12,7 +13,7 @@ use crate::scenarios::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
     ProduceAttempt, TopicPartition, extension, millis,
 };
-use crate::scenarios::workload::{Recorder, identity_from, join_new_group};
+use crate::scenarios::workload::{NewGroup, Recorder, identity_from};
 
 /// Records sent up to this time after a fault may still be acked without failing
 /// [`ScenarioRun::expect_no_acks`].
@@ -80,31 +81,37 @@ impl ScenarioRun {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());
         let topics = self.topics_left();
-        let (what, mut last) = ("new clients start", String::new());
-        let waited = until(what, self.limit(), async || {
-            let start = brokers.values().map(async |addr| {
-                identity_from(&self.context, *addr)
-                    .await
-                    .map_err(|error| error.to_string())?;
-                join_new_group(recorder, *addr, &topics[0]).await
+        let (what, last) = ("new clients start", RefCell::new(String::new()));
+        let note = |why: &String| last.borrow_mut().clone_from(why);
+        let start = brokers.values().map(async |addr| {
+            let producer = until(what, self.limit(), async || {
+                let identity = identity_from(&self.context, *addr).await;
+                let started = identity.map(|_identity| self.now());
+                started.map_err(|error| error.to_string()).inspect_err(note)
             });
-            try_join_all(start)
+            let mut group = NewGroup::new(recorder, &topics[0]);
+            let group = until(what, self.limit(), async || {
+                group.run_once(*addr).await.inspect_err(note)
+            });
+            try_join(producer, group)
                 .await
-                .inspect_err(|why| last.clone_from(why))
+                .map(|(producer, group)| producer.max(group))
         });
-        if let Err(late) = waited.await {
-            return self.expect_in_time(Err(late));
-        }
+        let started = match try_join_all(start).await {
+            Ok(times) => times.into_iter().fold(since, Micros::max),
+            Err(late) => return self.expect_in_time(Err(late)),
+        };
         let limits = recorder.with_history(|history| history.header.limits);
         let limit = limits
             .expect("a new history has limits")
             .consumers
             .duration();
-        let (took, extended) = (self.now().since(since), self.extended(limit, since));
+        let (took, extended) = (started.since(since), self.extended(limit, since));
         let why = format!(
-            "it took {:.0} ms, and the limit is {:.0} ms; last status: {last}",
+            "it took {:.0} ms, and the limit is {:.0} ms; last status: {}",
             millis(took),
-            millis(extended)
+            millis(extended),
+            last.borrow()
         );
         if took > limit && (limit..extended).contains(&LONGEST_EXTENDED_LIMIT) {
             self.not_observed(what, format!("the machine was too slow to judge: {why}"));

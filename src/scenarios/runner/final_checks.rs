@@ -26,6 +26,7 @@ impl ScenarioRun {
             self.in_sync(&topic.name, topic.partitions).await?;
             self.read_replicas(&topic).await?;
         }
+        self.expect_in_time(self.addresses_work().await)?;
         self.read_committed().await
     }
 

@@ -1,12 +1,13 @@
 //! Starts and ends the load. A load ends only when its clients have been served: producers have their
 //! acks, consumers have read all records, and groups have committed them.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
 use crate::scenarios::metrics::{OffsetAtTime, available, is_down, reached};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, Workload};
@@ -31,10 +32,24 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Adds a producer with a new id to the load on the first topic.
-    pub async fn add_new_producer(&mut self) -> Result<(), ScenarioError> {
+    /// Adds a member to each running group, and waits until it has joined.
+    pub async fn add_new_members(&mut self) -> Result<(), ScenarioError> {
+        let (context, topics) = (&self.context, &self.topics);
+        let add = |load: &mut Workload| load.rebalance(context, &topics[load.topic as usize]);
+        let joined: Vec<_> = self.workloads.iter_mut().filter_map(add).collect();
+        let waited = until_now("a new member joins the running group", self.limit(), || {
+            let have_joined = joined.iter().all(|flag| flag.load(Ordering::Relaxed));
+            have_joined
+                .then_some(())
+                .ok_or_else(|| String::from("it has no assignment"))
+        });
+        self.expect_in_time(waited.await)
+    }
+
+    /// Adds producers with new ids to the load on the first topic.
+    pub async fn add_new_producers(&mut self) -> Result<(), ScenarioError> {
         let topic = self.topics[0].clone();
-        let started = self.load(&topic, LoadProfile::NewProducer).await;
+        let started = self.load(&topic, LoadProfile::NewProducers).await;
         if started.is_ok() {
             // It has to end before a processor of its records.
             self.workloads.rotate_right(1);

@@ -12,6 +12,7 @@
 //! This module prints nothing. The recorder's
 //! [`ProgressSnapshot`](super::workload::ProgressSnapshot) shows the progress.
 
+mod agreement;
 mod conditions;
 mod delays;
 mod expectations;

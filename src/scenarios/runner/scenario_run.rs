@@ -200,8 +200,8 @@ impl ScenarioRun {
         self.all_healed();
         self.phase(Phase::After, true);
         self.new_clients_start().await?;
-        self.workloads.iter().for_each(Workload::rebalance);
-        self.add_new_producer().await?;
+        self.add_new_producers().await?;
+        self.add_new_members().await?;
         self.acks("load after healing").await?;
         self.run_final_checks().await
     }

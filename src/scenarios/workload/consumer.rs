@@ -9,7 +9,7 @@ use std::time::Duration;
 use kafka_protocol::messages::FetchResponse;
 
 use super::contents::{Bounds, fetched, last_stable_lag, read};
-use super::route::{BrokerRotation, RETRY_PAUSE, throttle};
+use super::route::{BrokerRotation, RETRY_PAUSE};
 use super::{LoadTopic, RunContext};
 use crate::client::ClientError;
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
@@ -125,7 +125,7 @@ impl Cursor {
         let pause = response
             .as_ref()
             .ok()
-            .and_then(|answer| throttle(answer.throttle_time_ms));
+            .and_then(|answer| self.context.recorder.throttle(answer.throttle_time_ms));
         let answer = self.take(response);
         let failed = !matches!(answer, ReadAnswer::Records { .. });
         self.context.recorder.record(Event::Read(Read {

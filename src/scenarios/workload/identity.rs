@@ -4,20 +4,23 @@ use std::net::SocketAddr;
 
 use super::{ANSWER_WITHIN, RunContext};
 use crate::client::admin::{Admin, ProducerIdentity};
+use crate::client::producer::Acks;
 use crate::client::{CallError, ClientError};
 use crate::model::defaults::PROGRESS_WITHIN;
 use crate::scenarios::error::{ScenarioError, until};
 
-/// A new producer id from the first broker that returns one. Apache Kafka rejects the first request
-/// to each broker, while the broker gets a block of ids.
-pub async fn identity(context: &RunContext) -> Result<ProducerIdentity, ScenarioError> {
-    let mut brokers = context
-        .brokers
-        .values()
-        .copied()
-        .collect::<Vec<_>>()
-        .into_iter()
-        .cycle();
+/// A new producer id from the first of these brokers that returns one. Apache Kafka rejects the first
+/// request to each broker, while the broker gets a block of ids. `None` for acks=1, which allows no
+/// idempotence.
+pub async fn identity(
+    context: &RunContext,
+    brokers: impl IntoIterator<Item = &SocketAddr>,
+) -> Result<Option<ProducerIdentity>, ScenarioError> {
+    if context.acks == Acks::One {
+        return Ok(None);
+    }
+    let brokers: Vec<SocketAddr> = brokers.into_iter().copied().collect();
+    let mut brokers = brokers.into_iter().cycle();
     until(
         "a broker returns a producer id",
         context.recorder.timeout(PROGRESS_WITHIN),
@@ -29,6 +32,7 @@ pub async fn identity(context: &RunContext) -> Result<ProducerIdentity, Scenario
         },
     )
     .await
+    .map(Some)
 }
 
 pub async fn identity_from(
@@ -39,6 +43,12 @@ pub async fn identity_from(
     let identity = admin.init_producer_id().await?;
     if identity.id < 0 || identity.epoch < 0 {
         return Err(ClientError::malformed(addr, "a negative producer id or epoch").into());
+    }
+    if !context.recorder.is_new_producer_id(identity.id) {
+        let why = format!("{addr} returned the id {} of another producer", identity.id);
+        context
+            .recorder
+            .record_broken("each producer gets its own id", why);
     }
     Ok(identity)
 }

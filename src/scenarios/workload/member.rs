@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::OffsetCommitResponse;
@@ -33,7 +34,7 @@ use crate::scenarios::history::{
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// `session` is Kafka's default for `group.min.session.timeout.ms`, so brokers accept no shorter
 /// one. `rebalance` is short, so that the group soon removes a member that does not rejoin.
-const TIMEOUTS: MemberTimeouts = MemberTimeouts {
+pub const TIMEOUTS: MemberTimeouts = MemberTimeouts {
     session: Duration::from_secs(6),
     rebalance: Duration::from_secs(3),
     join: Duration::from_secs(5),
@@ -63,6 +64,8 @@ pub struct Member {
     interrupted_at: Option<NodeId>,
     attempts: usize,
     has_left: bool,
+    /// Becomes true when the member first gets an assignment.
+    pub has_joined: Arc<AtomicBool>,
 }
 
 /// Records a member that did not leave, also if its task is aborted.
@@ -115,6 +118,7 @@ impl Member {
             interrupted_at: None,
             attempts: 0,
             has_left: false,
+            has_joined: Arc::default(),
         }
     }
 
@@ -163,7 +167,10 @@ impl Member {
                 joined = self.join(member) => joined,
             };
             let next = match joined {
-                Ok(partitions) => self.read(member, partitions).await,
+                Ok(partitions) => {
+                    self.has_joined.store(true, Ordering::Relaxed);
+                    self.read(member, partitions).await
+                }
                 Err(error) => error.into(),
             };
             if next != NextAction::Join {
@@ -361,36 +368,6 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The name of the consumer group that reads a topic.
 pub fn group_of(topic: &LoadTopic) -> String {
     format!("{}-readers", topic.name)
-}
-
-/// Does what a new consumer does before its first fetch: joins a new group, and fetches its offsets.
-pub async fn join_new_group(
-    recorder: &Recorder,
-    broker: SocketAddr,
-    topic: &LoadTopic,
-) -> Result<(), String> {
-    // A member of an earlier attempt would hold up the rebalance of the same group.
-    let group = format!("{}-{}", topic.name, recorder.next_client());
-    let timeouts = MemberTimeouts {
-        answer: recorder.timeout(TIMEOUTS.answer),
-        ..TIMEOUTS
-    };
-    let member = group::Member::find(broker, &group, Membership::default(), timeouts).await;
-    let mut member = member.map_err(|error| error.to_string())?;
-    let offsets = async {
-        let assigned = member.join(&topic.name).await?;
-        member.committed(&topic.name, &assigned).await
-    };
-    let offsets = offsets.await.map_err(|error| error.to_string());
-    // If that fails, the session timeout removes the member.
-    drop(member.leave().await);
-    match offsets?.len() {
-        found if found == topic.partitions as usize => Ok(()),
-        found => Err(format!(
-            "the only member of a group got {found} of {} partitions",
-            topic.partitions
-        )),
-    }
 }
 
 /// The offsets that a topic's group has committed, from the coordinator that `broker` reports.

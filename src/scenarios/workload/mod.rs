@@ -16,6 +16,7 @@ mod coordinator;
 mod identity;
 mod member;
 mod metadata_observer;
+mod new_group;
 mod outcome;
 mod output;
 mod pace;
@@ -31,9 +32,10 @@ mod window;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
+use futures::future::try_join_all;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 
@@ -54,8 +56,9 @@ use spans::ClientSpans;
 
 pub use contents::{AbortedBatches, fetched};
 pub use identity::identity_from;
-pub use member::{committed_offsets, group_of, join_new_group};
+pub use member::{committed_offsets, group_of};
 pub use metadata_observer::{Leaders, seen as metadata_seen};
+pub use new_group::NewGroup;
 pub use recorder::{HistorySink, ProgressSnapshot, Recorder};
 pub use replica::{Replica, write_probe};
 pub use route::{ATTEMPT_TIMEOUT, Brokers, SilentBrokers};
@@ -72,7 +75,7 @@ const LONG_TIMEOUT_RATE: f64 = 20.0;
 const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of records per second and partition from each producer that sends only to one node.
 const STAYING_RATE: f64 = 20.0;
-/// Number of records per second and partition of [`LoadProfile::NewProducer`].
+/// Number of records per second and partition of each of the [`LoadProfile::NewProducers`].
 const NEW_PRODUCER_RATE: f64 = 10.0;
 /// The history identifies a client's connections by number. For each partition of a producer, the
 /// numbers start at another multiple of this, so that they do not overlap.
@@ -135,8 +138,9 @@ pub enum LoadProfile {
     /// Plain producers with a timeout that is longer than any fault, so that they receive the
     /// response of a leader after its pause.
     LongTimeout,
-    /// An idempotent producer with few records, which starts beside another load.
-    NewProducer,
+    /// For each broker, an idempotent producer with an id from that broker. They send few records, beside
+    /// another load.
+    NewProducers,
 }
 
 #[derive(Debug)]
@@ -230,10 +234,7 @@ impl Workload {
             broker_choice: BrokerChoice::Next,
         };
         let idempotent = ProducerOptions {
-            identity: match context.acks {
-                Acks::All => Some(identity(context).await?),
-                Acks::One => None,
-            },
+            identity: identity(context, context.brokers.values()).await?,
             ..plain
         };
         let most = match clients {
@@ -256,9 +257,8 @@ impl Workload {
             LoadProfile::Idempotent | LoadProfile::ReducedIdempotent => {
                 workload.add_producer(context, topic, idempotent, endless(1.0));
             }
-            LoadProfile::NewProducer => {
-                let few = |_partition| pace(NEW_PRODUCER_RATE, u64::MAX);
-                workload.add_producer(context, topic, idempotent, few);
+            LoadProfile::NewProducers => {
+                workload.add_for_each_broker(context, topic, plain).await?;
             }
             LoadProfile::Exactly(total) => {
                 let parts = u64::from(topic.partitions);
@@ -281,6 +281,23 @@ impl Workload {
             }
         }
         Ok(workload)
+    }
+
+    async fn add_for_each_broker(
+        &mut self,
+        context: &RunContext,
+        topic: &LoadTopic,
+        plain: ProducerOptions,
+    ) -> Result<(), ScenarioError> {
+        let identities = context
+            .brokers
+            .values()
+            .map(|broker| identity(context, [broker]));
+        for identity in try_join_all(identities).await? {
+            let few = |_partition| pace(NEW_PRODUCER_RATE, u64::MAX);
+            self.add_producer(context, topic, ProducerOptions { identity, ..plain }, few);
+        }
+        Ok(())
     }
 
     /// Adds one producer for each node. The producer sends only to that node, and only to
@@ -342,11 +359,21 @@ impl Workload {
 
     fn add_group(&mut self, context: &RunContext, topic: &LoadTopic) {
         for _ in 0..MEMBERS {
-            let (stop, rejoin) = (self.stop.subscribe(), self.rejoin.subscribe());
-            self.members
-                .spawn(Member::new(context, topic, stop, rejoin).run());
+            self.add_member(context, topic);
         }
         self.spans.add_group(topic);
+    }
+
+    fn add_member(&mut self, context: &RunContext, topic: &LoadTopic) -> Arc<AtomicBool> {
+        let member = Member::new(
+            context,
+            topic,
+            self.stop.subscribe(),
+            self.rejoin.subscribe(),
+        );
+        let has_joined = Arc::clone(&member.has_joined);
+        self.members.spawn(member.run());
+        has_joined
     }
 
     fn add_consumers(&mut self, context: &RunContext, topic: &LoadTopic) {
@@ -374,9 +401,15 @@ impl Workload {
         self.keep_open.send_replace(KeepOpen::Requested);
     }
 
-    /// Makes the members of the group join again.
-    pub fn rebalance(&self) {
+    /// Adds a member to the group, and makes the others join again. The result becomes true when the new
+    /// member has joined; `None` without a group.
+    pub fn rebalance(
+        &mut self,
+        context: &RunContext,
+        topic: &LoadTopic,
+    ) -> Option<Arc<AtomicBool>> {
         self.rejoin.send_replace(());
+        (!self.members.is_empty()).then(|| self.add_member(context, topic))
     }
 
     pub fn has_open_transaction(&self) -> bool {

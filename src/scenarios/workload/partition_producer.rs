@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use super::outcome::AttemptDecision;
 use super::pace::{LoadRate, LoadState};
 use super::recorder::Recorder;
-use super::route::{ATTEMPT_TIMEOUT, BrokerRotation, RETRY_PAUSE, throttle};
+use super::route::{ATTEMPT_TIMEOUT, BrokerRotation, RETRY_PAUSE};
 use super::window::{Batch, NextStep, Window};
 use super::{attributes, outcome};
 use crate::client::admin::{Admin, ProducerIdentity};
@@ -320,7 +320,7 @@ impl PartitionProducer {
         if let Some(pause) = landing
             .answer
             .ok()
-            .and_then(|answer| throttle(answer.throttle_time_ms))
+            .and_then(|answer| self.config.recorder.throttle(answer.throttle_time_ms))
         {
             self.again_at = self.again_at.max(Some(Instant::now() + pause));
         }

@@ -4,6 +4,7 @@
 //! cannot be recorded, because of a bug or a full disk, [`Recorder::finish`] returns the first
 //! error.
 
+use std::collections::HashSet;
 use std::io::Write;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,6 +39,7 @@ struct RecorderState {
     slowdown: Duration,
     /// What a slower engine, or the distance to the cluster, adds to them.
     extra_timeout: Duration,
+    producer_ids: HashSet<i64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +59,7 @@ impl Recorder {
             step: String::from("starting"),
             slowdown: Duration::ZERO,
             extra_timeout: Duration::ZERO,
+            producer_ids: HashSet::new(),
         };
         Ok(Self(Arc::new(SharedRecorder {
             began: Instant::now(),
@@ -83,6 +86,34 @@ impl Recorder {
     pub fn timeout(&self, plain: Duration) -> Duration {
         let state = self.state();
         plain + state.extra_timeout + state.slowdown
+    }
+
+    /// Records an answer that is wrong whatever else happens, as a failed expectation.
+    pub fn record_broken(&self, what: &str, why: String) {
+        self.record(Expectation::broken(self.now(), what, why).into());
+    }
+
+    /// Notes a producer id that a broker has returned. False if one has returned it before.
+    pub fn is_new_producer_id(&self, id: i64) -> bool {
+        self.state().producer_ids.insert(id)
+    }
+
+    /// How long a client must wait after a response with this `throttle_time_ms` (KIP-219). A pause that is
+    /// longer than any allowed gap is recorded at once, because the load may end before the next request.
+    pub fn throttle(&self, throttle_time_ms: i32) -> Option<Duration> {
+        let millis = u64::try_from(throttle_time_ms)
+            .ok()
+            .filter(|millis| *millis > 0)?;
+        let pause = Duration::from_millis(millis);
+        let limits = self.with_history(|history| history.header.limits);
+        if limits.is_some_and(|limits| pause > limits.consumers.duration()) {
+            let why = format!("a response has a throttle time of {millis} ms");
+            self.record_broken(
+                "no client is throttled for longer than the limit of a gap",
+                why,
+            );
+        }
+        Some(pause)
     }
 
     pub fn set_extra_timeout(&self, extra_timeout: Duration) {
@@ -219,7 +250,7 @@ impl std::fmt::Debug for Recorder {
 mod tests {
     use super::*;
     use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, read};
-    use crate::scenarios::history::ExpectationResult;
+    use crate::scenarios::history::{ExpectationResult, GapLimits};
 
     #[test]
     fn an_impossible_offset_in_a_response_is_a_broken_expectation() {
@@ -229,5 +260,28 @@ mod tests {
         recorder.record(Event::Read(read(0, 10, i64::MAX, &[])));
         let found = recorder.with_history(|history| history.expectations.clone());
         assert!(matches!(found[0].found, ExpectationResult::Broken { .. }));
+    }
+
+    #[test]
+    fn a_repeated_producer_id_and_a_long_throttle_time_are_noticed() {
+        let mut header = HistoryBuilder::new().cut().header;
+        let limit = Micros::of(Duration::from_secs(2));
+        header.limits = Some(GapLimits {
+            producers: limit,
+            consumers: limit,
+        });
+        let recorder = Recorder::begin(Box::new(std::io::sink()), header).unwrap();
+        assert_eq!(
+            [7, 8, 7].map(|id| recorder.is_new_producer_id(id)),
+            [true, true, false]
+        );
+        let broken = || recorder.with_history(|history| history.expectations.len());
+        assert_eq!(recorder.throttle(0), None);
+        assert_eq!(
+            (recorder.throttle(2_000), broken()),
+            (Some(limit.duration()), 0)
+        );
+        recorder.throttle(2_001);
+        assert_eq!(broken(), 1);
     }
 }

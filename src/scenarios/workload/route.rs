@@ -16,11 +16,6 @@ pub const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 /// A broker that did not respond is skipped for this long, unless it responds to its observer.
 const SKIPPED_FOR: Duration = Duration::from_secs(1);
 
-/// The time for which a response asks its client to send nothing (KIP-219).
-pub fn throttle(throttle_time_ms: i32) -> Option<Duration> {
-    (throttle_time_ms > 0).then(|| Duration::from_millis(throttle_time_ms as u64))
-}
-
 pub type Brokers = Arc<BTreeMap<NodeId, SocketAddr>>;
 
 /// The brokers that did not respond in time. All clients share the table, so that they skip a paused

@@ -1,0 +1,162 @@
+//! Compares the Metadata of all nodes of a healthy cluster. An error says what differs.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use crate::client::admin::{ClusterView, PartitionView, TopicView};
+use crate::model::NodeId;
+
+/// Checks that all nodes describe a topic alike, with a leader and a complete ISR for each partition.
+pub fn in_sync(
+    views: &[(NodeId, ClusterView)],
+    topic: &str,
+    partitions: u32,
+) -> Result<(), String> {
+    let mut first: Option<(NodeId, &TopicView)> = None;
+    for (node, view) in views {
+        let found = view.topic(topic).filter(|found| found.error.is_none());
+        let found = found.ok_or_else(|| format!("{node} does not list {topic}"))?;
+        let listed = found.partitions.len();
+        if listed != partitions as usize {
+            return Err(format!(
+                "{node} lists {listed} of {partitions} partitions of {topic}"
+            ));
+        }
+        let (other, expected) = *first.get_or_insert((*node, found));
+        for (own, expected) in found.partitions.iter().zip(&expected.partitions) {
+            if own.leader.is_none() || own.isr.len() != own.replicas.len() {
+                return Err(format!("{node} reports {}", described(own)));
+            }
+            if own != expected {
+                return Err(format!(
+                    "{node} reports {}, but {other} {}",
+                    described(own),
+                    described(expected)
+                ));
+            }
+        }
+        if found != expected {
+            return Err(format!(
+                "{node} and {other} report different ids or flags for {topic}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn described(partition: &PartitionView) -> String {
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+    let leader = partition
+        .leader
+        .map_or_else(|| "no leader".into(), |node| format!("leader {node}"));
+    let error = partition
+        .error
+        .map(|code| format!(", {code}"))
+        .unwrap_or_default();
+    format!(
+        "partition {} with {leader}, epoch {}, replicas {:?}, ISR {:?}{error}",
+        partition.index,
+        partition.epoch,
+        ids(&partition.replicas),
+        ids(&partition.isr)
+    )
+}
+
+/// Checks that all nodes report the same cluster id, and each broker with its port in `known`. Returns
+/// the addresses on other hosts, each with the node that lists it: a broker may have several.
+pub fn other_addresses(
+    views: &[(NodeId, ClusterView)],
+    known: &BTreeMap<NodeId, SocketAddr>,
+) -> Result<Vec<(NodeId, SocketAddr)>, String> {
+    let mut others = Vec::new();
+    for (node, view) in views {
+        let (first, expected) = &views[0];
+        if view.cluster_id != expected.cluster_id {
+            return Err(format!("{node} and {first} report different cluster ids"));
+        }
+        for broker in &view.brokers {
+            let Some(known) = known.get(&broker.id) else {
+                continue;
+            };
+            match broker.addr {
+                Some(addr) if addr == *known => {}
+                Some(addr) if addr.port() == known.port() => others.push((*node, addr)),
+                _ => {
+                    let (id, host, port) = (broker.id, &broker.host, broker.port);
+                    return Err(format!(
+                        "{node} lists {id} at {host}:{port}, but it is at {known}"
+                    ));
+                }
+            }
+        }
+    }
+    Ok(others)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::admin::BrokerEndpoint;
+    use crate::model::TopicId;
+
+    const ONE: NodeId = NodeId(1);
+
+    fn address(text: &str) -> SocketAddr {
+        text.parse().unwrap()
+    }
+
+    /// The views of two nodes, the second one changed.
+    fn views(change: impl FnOnce(&mut ClusterView)) -> [(NodeId, ClusterView); 2] {
+        let partition = PartitionView {
+            index: 0,
+            leader: Some(ONE),
+            epoch: 1,
+            replicas: vec![ONE],
+            isr: vec![ONE],
+            error: None,
+        };
+        let view = ClusterView {
+            cluster_id: Some("a".into()),
+            controller: Some(ONE),
+            brokers: vec![BrokerEndpoint {
+                id: ONE,
+                host: "127.0.0.1".into(),
+                port: 9092,
+                addr: Some(address("127.0.0.1:9092")),
+            }],
+            topics: vec![TopicView {
+                name: "orders".into(),
+                id: None,
+                internal: false,
+                error: None,
+                partitions: vec![partition],
+            }],
+        };
+        let mut changed = view.clone();
+        change(&mut changed);
+        [(ONE, view), (NodeId(2), changed)]
+    }
+
+    #[test]
+    fn a_difference_in_a_topic_is_named() {
+        let check = |change: fn(&mut ClusterView)| in_sync(&views(change), "orders", 1);
+        assert_eq!(check(|_| ()), Ok(()));
+        let id = check(|view| view.topics[0].id = Some(TopicId::random()));
+        assert!(id.unwrap_err().contains("different ids"));
+        let epoch = check(|view| view.topics[0].partitions[0].epoch = 2);
+        assert!(epoch.unwrap_err().contains("epoch 2"));
+        let isr = check(|view| view.topics[0].partitions[0].isr.clear());
+        assert!(isr.unwrap_err().ends_with("ISR []"));
+    }
+
+    #[test]
+    fn another_port_or_cluster_id_is_wrong_and_another_host_must_be_tried() {
+        let known = BTreeMap::from([(ONE, address("127.0.0.1:9092"))]);
+        let check = |change: fn(&mut ClusterView)| other_addresses(&views(change), &known);
+        assert_eq!(check(|_| ()), Ok(Vec::new()));
+        assert!(check(|view| view.cluster_id = None).is_err());
+        assert!(check(|view| view.brokers[0].addr = Some(address("127.0.0.1:1"))).is_err());
+        let host = check(|view| view.brokers[0].addr = Some(address("127.0.0.2:9092")));
+        assert_eq!(host, Ok(vec![(NodeId(2), address("127.0.0.2:9092"))]));
+    }
+}

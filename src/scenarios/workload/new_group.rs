@@ -1,0 +1,135 @@
+//! A consumer group that is new after a fault. Its only member makes each request of a consumer once.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use super::member::TIMEOUTS;
+use super::{ANSWER_WITHIN, LoadTopic, Recorder};
+use crate::client::group::{Member, MemberTimeouts, Membership, MembershipError};
+use crate::scenarios::history::Micros;
+
+/// The offset that the group commits for each partition.
+const COMMITTED: i64 = 1;
+
+#[derive(Debug)]
+pub struct NewGroup {
+    recorder: Recorder,
+    topic: LoadTopic,
+    /// Every attempt has the same name and member id, as with a real client. Another name could have
+    /// another coordinator.
+    name: String,
+    membership: Membership,
+    /// When the member first had its partitions and offsets. After that, it may have committed.
+    started: Option<Micros>,
+}
+
+impl NewGroup {
+    pub fn new(recorder: &Recorder, topic: &LoadTopic) -> Self {
+        Self {
+            recorder: recorder.clone(),
+            topic: topic.clone(),
+            name: format!("{}-{}", topic.name, recorder.next_client()),
+            membership: Membership::default(),
+            started: None,
+        }
+    }
+
+    /// Asks `broker` for the coordinator, joins, commits and leaves. After an error it can be repeated.
+    /// A wrong answer is recorded as a failed expectation. Returns when the member could have begun to read.
+    pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, String> {
+        let timeouts = MemberTimeouts {
+            // No fault is active, so another attempt would get no faster answer.
+            answer: self.recorder.timeout(ANSWER_WITHIN),
+            join: self.recorder.timeout(TIMEOUTS.join),
+            ..TIMEOUTS
+        };
+        let member = Member::find(broker, &self.name, self.membership.clone(), timeouts).await;
+        let mut member = member.map_err(|error| error.to_string())?;
+        let served = self.use_coordinator(&mut member).await;
+        self.membership = member.who().clone();
+        let started = served.map_err(|error| format!("group {}: {error}", self.name))?;
+        // If that fails, the session timeout removes the member.
+        drop(member.leave().await);
+        Ok(started)
+    }
+
+    async fn use_coordinator(&mut self, member: &mut Member) -> Result<Micros, MembershipError> {
+        let topic = &self.topic.name;
+        let all: Vec<u32> = (0..self.topic.partitions).collect();
+        let assigned = member.join(topic).await?;
+        if assigned != all {
+            let why = format!("it got {assigned:?} of {} partitions", all.len());
+            self.recorder
+                .record_broken("the only member of a group gets all partitions", why);
+        }
+        if self.started.is_none() {
+            let found = member.committed(topic, &all).await?;
+            self.expect_offsets("a new group has no offsets", &found, None);
+        }
+        let started = *self.started.get_or_insert(self.recorder.now());
+        member.heartbeat().await?;
+        let offsets = all
+            .iter()
+            .map(|partition| (*partition, COMMITTED))
+            .collect();
+        let answer = member.commit(topic, &offsets).await;
+        member.settle(&answer)?;
+        let found = member.committed(topic, &all).await?;
+        self.expect_offsets(
+            "a new group gets the offsets that it committed",
+            &found,
+            Some(COMMITTED),
+        );
+        Ok(started)
+    }
+
+    fn expect_offsets(
+        &self,
+        what: &str,
+        found: &BTreeMap<u32, Option<i64>>,
+        expected: Option<i64>,
+    ) {
+        if let Some(wrong) = wrong_offset(found, self.topic.partitions, expected) {
+            self.recorder
+                .record_broken(what, format!("OffsetFetch for group {} {wrong}", self.name));
+        }
+    }
+}
+
+fn wrong_offset(
+    found: &BTreeMap<u32, Option<i64>>,
+    partitions: u32,
+    expected: Option<i64>,
+) -> Option<String> {
+    (0..partitions).find_map(|partition| match found.get(&partition) {
+        Some(offset) if *offset == expected => None,
+        Some(offset) => Some(format!(
+            "returns {} for partition {partition}",
+            offset.unwrap_or(-1)
+        )),
+        None => Some(format!("lacks partition {partition}")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invented_a_lost_and_a_missing_offset_are_wrong() {
+        let found = BTreeMap::from([(0, None), (1, Some(500))]);
+        assert_eq!(wrong_offset(&found, 1, None), None);
+        assert_eq!(
+            wrong_offset(&found, 2, None).unwrap(),
+            "returns 500 for partition 1"
+        );
+        assert_eq!(
+            wrong_offset(&found, 1, Some(1)).unwrap(),
+            "returns -1 for partition 0"
+        );
+        assert_eq!(
+            wrong_offset(&BTreeMap::new(), 1, None).unwrap(),
+            "lacks partition 0"
+        );
+    }
+}

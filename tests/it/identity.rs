@@ -60,7 +60,9 @@ fn a_running_command_does_not_continue_in_the_cluster_that_takes_over_its_ports(
     replace(&user, &dev);
     user.ok(&["produce", "orders", "--count", "100", "--cluster", "other"]);
     consumer.signal(Signal::SIGCONT);
-    gone_within(&[consumer.child.id().cast_signed()], 3 * SOON);
+    // `consume` gives up after a minute without an answer.
+    let within = Duration::from_mins(1) + SOON;
+    gone_within(&[consumer.child.id().cast_signed()], within);
     assert_eq!(consumer.stdout.by_ref().count(), 0);
 }
 

@@ -171,12 +171,12 @@ fn all_together_never_pass_with_a_bug() {
 }
 
 #[test]
-fn a_failed_check_before_the_fault_does_not_hide_a_missing_failover() {
+fn a_failed_check_before_the_fault_does_not_hide_a_late_failover() {
     let set = "bug=followers-serve-nothing,election.delay.ms=30000";
     let output = in_turn(|| User::new().run(&["scenario", "leader-failover", "--set", set]));
     let summary = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{summary}");
-    for failure in ["replicas return the record", "new leaders are elected"] {
+    for failure in ["replicas return the record", "not served for"] {
         assert!(summary.contains(failure), "{summary}");
     }
     assert!(!summary.contains("no fault was injected"), "{summary}");

@@ -28,7 +28,7 @@ pub use system::{
 /// The bytes of a file system.
 #[derive(Debug, Clone, Copy)]
 pub struct DiskSpace {
-    /// What a user who is not root may still write.
+    /// The free space for users other than root.
     pub free: u64,
     pub total: u64,
 }

@@ -21,9 +21,9 @@ pub enum StartError {
     #[error("cluster {cluster} already exists with {stored}, but {asked} was requested")]
     Mismatch {
         cluster: String,
-        /// What the stored cluster has, such as "3 nodes".
+        /// The stored value, such as "3 nodes".
         stored: String,
-        /// What the request wants instead, such as "5".
+        /// The requested value, such as "5".
         asked: String,
     },
     /// The request names other ports than the running cluster has.

@@ -1,5 +1,7 @@
 //! The `--cluster` option, and the exit codes of supervisor errors.
 
+use std::path::Path;
+
 use super::advice::{advice, command};
 use super::environment;
 use super::outcome::{Exit, Failure};
@@ -59,11 +61,33 @@ pub struct Cluster {
 impl Cluster {
     /// Connects to the supervisor of the running cluster.
     pub async fn connect(&self) -> Result<ClusterHandle, Failure> {
+        self.require_in(environment::cluster_dir().as_deref())?;
         Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
     }
 
     pub fn spec(&self) -> Result<ClusterSpec, Failure> {
+        self.require_in(environment::cluster_dir().as_deref())?;
         Ok(locate(&user_dirs(), &self.name)?)
+    }
+
+    /// An error if the cluster is stored in another directory than `data_dir`. Ephemeral clusters, such as
+    /// that of `run`, never are in one that the user has chosen.
+    pub fn require_in(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
+        let Some((named, dir)) =
+            data_dir.and_then(|named| Some((named, find(&user_dirs(), &self.name)?)))
+        else {
+            return Ok(());
+        };
+        if dir.is_at(named) || matches!(dir.load_spec(), Ok(Some(spec)) if spec.ephemeral) {
+            return Ok(());
+        }
+        let (name, stored, named) = (&self.name, dir.path().display(), named.display());
+        let message = format!("cluster {name} is stored in {stored}, not in {named}");
+        Err(
+            Failure::new(Exit::Precondition, "PRECONDITION", message).hint(
+                "name another cluster with --cluster, or leave out --data-dir and CHRONIK_DATA_DIR",
+            ),
+        )
     }
 
     /// Whether no supervisor runs the cluster.

@@ -1,12 +1,16 @@
 //! `down`: stops one cluster or all, and removes the data with `--wipe`.
 
+use std::path::PathBuf;
+
 use serde_json::json;
 
 use super::cluster::{ClusterNameArgs, clusters, user_dirs};
 use super::outcome::{CommandResult, Failure, Outcome};
 use super::printer::Printer;
 use super::runtime::block_on;
-use crate::supervisor::{self, ClusterHandle, ClusterName, ControlError, ControlErrorCode, locate};
+use crate::supervisor::{
+    self, ClusterHandle, ClusterName, ControlError, ControlErrorCode, locate, register,
+};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -14,6 +18,7 @@ use crate::supervisor::{self, ClusterHandle, ClusterName, ControlError, ControlE
     after_long_help = "\
 Exit codes:
   0  stopped
+  5  the cluster is not in --data-dir, or a broker of another engine is still running
   6  no such cluster, or not running (--wipe also removes a stopped cluster: 0)
   8  the cluster directory is locked and its supervisor does not answer
 
@@ -29,18 +34,26 @@ pub struct Args {
     /// Also remove the data
     #[arg(long)]
     wipe: bool,
+    /// Act only on a cluster that is stored in this directory
+    #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
+    data_dir: Option<PathBuf>,
 }
 
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let names = names(printer, args)?;
     block_on(async {
-        let mut stopped = Vec::new();
-        for name in names(printer, args)? {
+        let (mut stopped, mut failure) = (Vec::new(), None);
+        for name in names {
             match down(printer, args, &name).await {
                 Ok(()) => stopped.push(name),
                 // With --all, a stopped cluster is not an error.
                 Err(error) if args.all && error.code == ControlErrorCode::NotRunning => {}
-                Err(error) => return Err(error.into()),
+                Err(error) if failure.is_some() => printer.warn(error.message),
+                Err(error) => failure = Some(error),
             }
+        }
+        if let Some(error) = failure {
+            return Err(error.into());
         }
         let data = json!({ "clusters": stopped, "wiped": args.wipe });
         Ok(Outcome::new(data))
@@ -48,8 +61,22 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
+    let data_dir = args.data_dir.as_deref();
+    if let Some(path) = data_dir {
+        let registered = register(&user_dirs(), path);
+        registered.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
+    }
     if args.all {
-        return Ok(clusters()?.into_iter().map(|entry| entry.name).collect());
+        let mut chosen = clusters()?;
+        for other in chosen.extract_if(.., |entry| {
+            data_dir.is_some_and(|path| !entry.dir.is_at(path))
+        }) {
+            printer.say(format!(
+                "cluster {} is in another directory and is left alone",
+                other.name
+            ));
+        }
+        return Ok(chosen.into_iter().map(|entry| entry.name).collect());
     }
     // `--wipe` deletes data, so it acts only on the cluster that the user named, or on `dev`.
     let cluster = if args.wipe {
@@ -57,6 +84,7 @@ fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
     } else {
         args.cluster.choose(printer)
     };
+    cluster.require_in(data_dir)?;
     Ok(vec![cluster.name])
 }
 

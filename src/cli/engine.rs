@@ -96,7 +96,11 @@ impl EngineArgs {
             printer.warn("--engine-home and --engine-bin have no effect without --engine");
         }
         let name = self.engine.as_deref();
-        name.map(|name| self.paths.installed(name)).transpose()
+        let engine = name.map(|name| self.paths.installed(name)).transpose()?;
+        if let Some(engine) = &engine {
+            self.paths.warn_of_unused(printer, engine);
+        }
+        Ok(engine)
     }
 
     /// The options as they were given, each after a space.
@@ -158,6 +162,16 @@ impl EnginePaths {
             .map(|it| self.program(name, it))
             .transpose()?;
         Ok(Engine::External(Arc::new(engine)))
+    }
+
+    fn warn_of_unused(&self, printer: &Printer, engine: &Engine) {
+        let (name, file) = (engine.name(), engine.file());
+        if self.engine_home.is_some() && file.is_none_or(|file| file.home.is_none()) {
+            printer.warn(format!("--engine-home has no effect with engine {name}"));
+        }
+        if self.engine_bin.is_some() && file.is_none_or(|file| file.bin.is_none()) {
+            printer.warn(format!("--engine-bin has no effect with engine {name}"));
+        }
     }
 
     fn home(&self, engine: &str, lookup: &HomeLookup) -> Result<PathBuf, Failure> {

@@ -1,4 +1,4 @@
-//! Reads environment variables for the other modules, except `CHRONIK_*`, which clap reads.
+//! Reads environment variables for the other modules, except those of options, which clap reads.
 
 use std::path::{Path, PathBuf};
 
@@ -58,6 +58,11 @@ fn can_hold_clusters(data_home: &Path) -> bool {
         std::fs::read_dir(own.join("clusters")).is_ok_and(|mut all| all.next().is_some());
     has_clusters
         || std::fs::create_dir_all(place).is_ok() && access(place, AccessFlags::W_OK).is_ok()
+}
+
+/// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`.
+pub fn cluster_dir() -> Option<PathBuf> {
+    set("CHRONIK_DATA_DIR").map(PathBuf::from)
 }
 
 /// The per-user runtime directory `XDG_RUNTIME_DIR`, if it exists.

@@ -55,7 +55,7 @@ use arguments::{Arguments, Command};
 use outcome::{CommandResult, Exit};
 use printer::Printer;
 
-use crate::supervisor::{NodeAction, run_as_init};
+use crate::supervisor::{NodeAction, reset_inherited_signals, run_as_init};
 
 pub fn main() -> ExitCode {
     let exit = catch_unwind(AssertUnwindSafe(execute)).unwrap_or(Exit::Bug.code());
@@ -64,6 +64,8 @@ pub fn main() -> ExitCode {
 
 fn execute() -> u8 {
     open_files::raise_limit();
+    // These calls fail only for an invalid signal.
+    drop(reset_inherited_signals());
     // If no child can be started, this process runs the command itself.
     if std::process::id() == 1
         && let Ok(code) = run_as_init()

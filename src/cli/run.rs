@@ -275,7 +275,7 @@ impl Application<'_> {
         let failed = |source| Failure::system("cannot wait for the command", &source);
         let mut interrupts = signal(SignalKind::interrupt()).map_err(failed)?;
         let mut terminations = signal(SignalKind::terminate()).map_err(failed)?;
-        let mut child = self.spawn()?;
+        let mut child = self.spawn().await?;
         loop {
             tokio::select! {
                 biased;
@@ -297,7 +297,7 @@ impl Application<'_> {
                     child.wait().await.map_err(failed)?;
                     self.handle.note_application_kill().await?;
                     self.printer.say(self.printer.event_line("the command was killed, and starts again"));
-                    child = self.spawn()?;
+                    child = self.spawn().await?;
                 }
                 event = launched.next() => {
                     let Some(event) = event else {
@@ -310,7 +310,7 @@ impl Application<'_> {
         }
     }
 
-    fn spawn(&self) -> Result<UserCommand, Failure> {
+    async fn spawn(&self) -> Result<UserCommand, Failure> {
         let words = &self.args.command;
         let failed =
             |source| Failure::system(format!("cannot run {}", words[0].display()), &source);
@@ -324,7 +324,9 @@ impl Application<'_> {
         } else {
             ProcessGroup::Ours
         };
-        UserCommand::spawn(words, &env::variables(&self.spec), stdout, group).map_err(failed)
+        UserCommand::spawn(words, &env::variables(&self.spec), stdout, group)
+            .await
+            .map_err(failed)
     }
 
     fn show(&self, event: &ClusterEvent) {

@@ -45,6 +45,14 @@ pub struct Target {
 }
 
 impl TargetArgs {
+    /// [`Self::resolve`] for a command that deletes data: no other cluster takes the place of `dev`.
+    pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
+        match self.bootstrap {
+            Some(_) => self.resolve(printer).await,
+            None => Target::of(self.cluster.named()).await,
+        }
+    }
+
     /// Finds the addresses of the brokers. Does not connect to them.
     pub async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
         let Some(list) = &self.bootstrap else {

@@ -247,7 +247,7 @@ fn check_reset(reset: &[String], known: &[ConfigEntry]) -> Result<(), Failure> {
 }
 
 async fn delete(printer: &Printer, args: &TopicArg) -> CommandResult {
-    let target = args.target.resolve(printer).await?;
+    let target = args.target.resolve_named(printer).await?;
     let admin = controller(&target).await?;
     let doing = format!("delete topic {:?}", args.name);
     let deleted = admin.delete_topic(&args.name).await;

@@ -25,7 +25,7 @@ use crate::ports::{PlanPolicy, SearchPortUse};
 use crate::supervisor::{
     AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
     LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit, SupervisorProcess, find, launch,
-    supervise, sweep,
+    locate, supervise, sweep,
 };
 use attach::attach;
 
@@ -163,7 +163,13 @@ async fn until_gone(request: &LaunchRequest) -> Result<(), Failure> {
 impl Args {
     fn request(&self, printer: &Printer) -> Result<LaunchRequest, Failure> {
         let engine = self.options.engine.installed(printer)?;
-        let stored = || Some(self.cluster.named().spec().ok()?.engine);
+        let stored = || {
+            Some(
+                locate(&user_dirs(), &self.cluster.named().name)
+                    .ok()?
+                    .engine,
+            )
+        };
         let running = engine.clone().or_else(stored).unwrap_or_default();
         let like = self
             .clients
@@ -203,6 +209,12 @@ impl Args {
         match &self.data_dir {
             _ if self.ephemeral => Ok(DataLocation::Ephemeral),
             None => Ok(DataLocation::Default),
+            // The path becomes part of JSON.
+            Some(path) if path.to_str().is_none() => Err(Failure::usage(format!(
+                "--data-dir {} is not valid UTF-8",
+                path.display()
+            ))
+            .hint("choose another directory")),
             Some(path) => std::path::absolute(path)
                 .map(DataLocation::Chosen)
                 .map_err(|source| {

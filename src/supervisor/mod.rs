@@ -45,8 +45,9 @@ pub use process::launcher::{
 };
 pub use process::log_tail::{escape, is_error, last_line};
 pub use process::spawn::{ExitWatcher, Spawner, exec_engine, shell_command};
+pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
 pub use process::user_command::{ProcessGroup, StdoutTarget, UserCommand, has_terminal};
-pub use process::{exit::LastErrors, exit::ProcessExit, termination_signals::TerminationSignals};
+pub use process::{exit::LastErrors, exit::ProcessExit};
 pub use run::supervise;
 pub use startup::error::{PortConflict, StartError};
 pub use startup::prepare::{DryRun, dry_run, refuse_contradiction};
@@ -54,7 +55,9 @@ pub use startup::{
     conditions::AwaitedNodes,
     request::{DataLocation, LaunchRequest, LinkMode},
 };
-pub use state_dir::{ClusterDir, ClusterEntry, DirectoryError, abandoned, find, list, sweep};
+pub use state_dir::{
+    ClusterDir, ClusterEntry, DirectoryError, abandoned, find, list, register, sweep,
+};
 pub use state_dir::{name::ClusterName, user_dirs::UserDirs, user_dirs::ensure_private};
 pub use status::{
     ClusterState, ClusterStatus, CompletedPhase, FaultView, NodePartitionStats, NodeState, NodeView,

@@ -201,6 +201,22 @@ impl ClusterStatus {
     pub fn ready_nodes(&self) -> usize {
         self.nodes.iter().filter(|node| node.is_ready()).count()
     }
+
+    /// An error if a node is down or paused.
+    pub fn require_all_running(&self) -> Result<(), ControlError> {
+        let is_off = |node: &&NodeView| matches!(node.state, NodeState::Exited | NodeState::Paused);
+        let Some(node) = self.nodes.iter().find(is_off) else {
+            return Ok(());
+        };
+        let state = if node.state == NodeState::Paused {
+            "paused"
+        } else {
+            "down"
+        };
+        let message = format!("{} of cluster {} is {state}", node.name, self.cluster);
+        Err(ControlError::new(ControlErrorCode::Precondition, message)
+            .with_problem(&self.cluster, Problem::NotRunning))
+    }
 }
 
 impl NodeView {

@@ -250,4 +250,48 @@ fn a_port_that_stays_open_fails_a_kill_and_the_next_start() {
     let _broker = TcpListener::bind(format!("127.0.0.1:{port}")).unwrap();
     user.fails(&["kill", "1"], 5, &format!("port {port} is still open"));
     user.fails(&["up", "-d"], 5, "another process listens on its port");
+    user.fails(&["down", "--wipe"], 5, "is still open");
+    assert!(user.cluster().join("node-1").exists());
+}
+
+#[tokio::test]
+async fn a_broker_behind_a_script_gets_its_time_to_stop() {
+    let user = User::new();
+    let broker = user.file(
+        "broker",
+        "trap 'sleep 0.3; touch clean; exit' TERM; touch up; sleep 120 & wait",
+    );
+    let engine = format!("name = 'wrapped'\ncommand = ['sh', '-c', 'sh {broker}; true']");
+    let engine = user.file("e.toml", &engine);
+    user.up(&["--nodes", "1", "--engine", &engine, "--wait", "none"]);
+    written(&user, 1, "up").await;
+    user.ok(&["stop", "1"]);
+    assert!(user.cluster().join("node-1/clean").exists());
+}
+
+/// A node of another cluster answers in place of a broker that the signal has not reached.
+#[test]
+fn a_broker_that_still_answers_fails_a_pause() {
+    let (user, other) = (User::new(), User::new());
+    let real = other.up(&["--nodes", "1"])["nodes"][0]["ports"]["kafka"].to_string();
+    let engine = user.file("e.toml", FORKING);
+    let status = user.up(&["--nodes", "1", "--engine", &engine, "--wait", "none"]);
+    let port = &status["nodes"][0]["ports"]["kafka"];
+    let listener = TcpListener::bind(format!("127.0.0.1:{port}")).unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.spawn(forward(listener, format!("127.0.0.1:{real}")));
+    user.fails(&["pause", "1"], 5, "its broker still answers");
+    assert_ne!(user.data(&["status"])["nodes"][0]["state"], "paused");
+}
+
+async fn forward(listener: TcpListener, to: String) -> std::io::Result<()> {
+    listener.set_nonblocking(true)?;
+    let listener = tokio::net::TcpListener::from_std(listener)?;
+    let mut connections = tokio::task::JoinSet::new();
+    loop {
+        let (mut client, _) = listener.accept().await?;
+        let mut server = tokio::net::TcpStream::connect(&to).await?;
+        connections
+            .spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+    }
 }

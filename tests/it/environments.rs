@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::user::{Foreground, User, base, gone_within, processes_with, talk};
-use crate::wait::until;
+use crate::user::{Foreground, User, base, gone_within, talk};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -68,22 +67,8 @@ fn a_failed_run_keeps_its_logs_and_nothing_else() {
     assert_eq!(user.data(&["ls"]), serde_json::json!([]));
 }
 
-/// Waits for the shell that ends the command of a killed `run`. It starts a moment after the command.
-async fn command_is_watched(user: &User) {
-    let home = user.path("").display().to_string();
-    until("run has started its watcher", async || {
-        let watchers =
-            processes_with(|words, env| words.contains("pgrep -P") && env.contains(&home));
-        watchers
-            .first()
-            .copied()
-            .ok_or_else(|| String::from("there is none"))
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn the_children_of_a_command_end_with_run() {
+#[test]
+fn the_children_of_a_command_end_with_run() {
     let user = User::new();
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
         let mut run = user.spawn(&[
@@ -97,7 +82,6 @@ async fn the_children_of_a_command_end_with_run() {
             "timeout 100 sh -c 'echo $$; exec sleep 100'; true",
         ]);
         let sleep = run.ready().parse().unwrap();
-        command_is_watched(&user).await;
         run.signal(signal);
         gone_within(&[sleep, run.child.id().cast_signed()], SOON);
     }
@@ -105,8 +89,8 @@ async fn the_children_of_a_command_end_with_run() {
 
 /// `script` provides the terminal. The command ignores the SIGHUP of a terminal that is closed.
 #[cfg(target_os = "linux")]
-#[tokio::test]
-async fn on_a_terminal_the_children_of_a_command_end_with_run() {
+#[test]
+fn on_a_terminal_the_children_of_a_command_end_with_run() {
     let user = User::new();
     let run = r#"exec chronik-dev run --nodes 1 -- sh -c 'trap "" HUP; sleep 100 & echo pids $PPID $!; wait'"#;
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
@@ -117,7 +101,6 @@ async fn on_a_terminal_the_children_of_a_command_end_with_run() {
         let line = lines.find(|line| line.contains("pids ")).unwrap();
         let pids = line.split_whitespace().rev().take(2);
         let pids: Vec<i32> = pids.map(|pid| pid.parse().unwrap()).collect();
-        command_is_watched(&user).await;
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(pids[1]), signal).unwrap();
         gone_within(&pids, SOON);
     }
@@ -200,4 +183,39 @@ fn a_temporary_directory_that_is_not_utf_8_is_named() {
         said.starts_with("exit Some(5)") && said.contains("not valid UTF-8"),
         "{said}"
     );
+}
+
+#[test]
+fn a_command_that_kills_run_at_once_ends_too() {
+    let user = User::new();
+    let script = "echo $$; kill -s KILL $PPID; exec sleep 100";
+    for _ in 0..10 {
+        let mut run = user.spawn(&["run", "--nodes", "1", "--", "sh", "-c", script]);
+        gone_within(&[run.ready().parse().unwrap()], SOON);
+    }
+}
+
+#[test]
+fn run_stops_a_supervisor_that_is_paused() {
+    let user = User::new();
+    let script = r#"kill -s STOP $(pgrep -P $PPID -f "chronik-dev supervis[e]")"#;
+    let output = user
+        .shell(&format!("chronik-dev run --nodes 1 -- sh -c '{script}'"))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", talk(&output));
+    assert_eq!(user.data(&["ls"]), serde_json::json!([]));
+}
+
+/// GNU `env` changes the signals.
+#[cfg(target_os = "linux")]
+#[test]
+fn blocked_and_ignored_signals_of_the_parent_are_not_inherited() {
+    let user = User::new();
+    let run = "chronik-dev run --nodes 1 -- perl -e 'kill TERM => $$'";
+    let mut shell = user.shell(&format!(
+        "env --ignore-signal=CHLD --block-signal=TERM {run}"
+    ));
+    let output = shell.output().unwrap();
+    assert_eq!(output.status.code(), Some(143), "{}", talk(&output));
 }

@@ -158,11 +158,15 @@ fn a_wipe_keeps_the_files_of_the_user() {
     let user = User::new();
     let dir = user.path("project");
     user.up(&["--nodes", "1", "--data-dir", dir.to_str().unwrap()]);
-    user.file("project/node-modules", "");
+    let added = ["cluster.json.bak", "node-01", "node-18", "node-modules"];
+    for name in added {
+        user.file(&format!("project/{name}"), "");
+    }
     user.ok(&["down", "--wipe"]);
     let left = std::fs::read_dir(dir).unwrap();
-    let left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();
-    assert_eq!(left, ["node-modules"]);
+    let mut left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();
+    left.sort();
+    assert_eq!(left, added);
 }
 
 #[tokio::test]
@@ -174,4 +178,102 @@ async fn a_running_cluster_restores_its_marker() {
     let is_back = async || std::fs::metadata(&marker).map_err(|error| error.to_string());
     crate::wait::until("the marker", is_back).await;
     user.ok(&["down"]);
+}
+
+#[test]
+fn a_command_for_a_copy_of_a_directory_does_not_reach_the_original() {
+    let user = User::new();
+    let before = pids(&user.up(&["--nodes", "1"]));
+    let copy = user.cluster().with_file_name("backup");
+    std::fs::create_dir(&copy).unwrap();
+    for file in [".chronik-dev", "cluster.json", "control"] {
+        std::fs::copy(user.cluster().join(file), copy.join(file)).unwrap();
+    }
+    user.fails(&["kill", "1", "--cluster", "backup"], 6, "not running");
+    user.ok(&["down", "--wipe", "--cluster", "backup"]);
+    assert_eq!(pids(&user.data(&["status", "--exit-code"])), before);
+}
+
+#[test]
+fn another_data_home_finds_a_cluster_by_its_directory_but_not_by_a_stale_name() {
+    let (user, other) = (User::new(), User::new());
+    let dir = user.path("chosen").display().to_string();
+    user.up(&["--nodes", "1", "--data-dir", &dir]);
+    other.ok(&["up", "-d", "--data-dir", &dir]);
+    User::new().ok(&["down", "--data-dir", &dir]);
+    other.ok(&["down", "--wipe"]);
+    other.up(&["--nodes", "1", "--data-dir", &dir]);
+    user.run(&["down", "--wipe"]);
+    user.fails(&["status"], 6, "no cluster dev");
+    other.ok(&["status", "--exit-code"]);
+    other.ok(&["down"]);
+}
+
+#[test]
+fn commands_leave_a_cluster_alone_that_is_not_in_the_named_directory() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    for words in ["down --wipe", "topic delete orders", "kill 1"] {
+        let mut command = user.command(&words.split(' ').collect::<Vec<_>>());
+        let said = talk(
+            &command
+                .env("CHRONIK_DATA_DIR", user.path("tmp"))
+                .output()
+                .unwrap(),
+        );
+        assert!(said.contains("cluster dev is stored in"), "{said}");
+    }
+    user.ok(&["down", "--all", "--data-dir", "elsewhere"]);
+    user.ok(&["status", "--exit-code"]);
+    user.ok(&[
+        "down",
+        "--wipe",
+        "--data-dir",
+        user.cluster().to_str().unwrap(),
+    ]);
+}
+
+#[test]
+fn no_cluster_is_stored_inside_a_node_of_another() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    let inner = user.cluster().join("node-1/inner").display().to_string();
+    user.fails(
+        &["up", "-d", "--cluster", "inner", "--data-dir", &inner],
+        5,
+        "inside the node directory",
+    );
+}
+
+#[test]
+fn up_starts_a_restored_backup_with_another_id() {
+    let user = User::new();
+    let (dir, backup) = (user.path("chosen"), user.path("backup"));
+    let words = ["--nodes", "1", "--data-dir", dir.to_str().unwrap()];
+    user.up(&words);
+    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["down"]);
+    std::fs::rename(&dir, &backup).unwrap();
+    user.up(&words);
+    user.ok(&["down"]);
+    std::fs::remove_dir_all(&dir).unwrap();
+    std::fs::rename(&backup, &dir).unwrap();
+    user.up(&[]);
+    assert!(user.ok(&["topic", "list"]).contains("orders"));
+}
+
+#[test]
+fn a_topic_is_not_deleted_in_the_only_running_cluster_unless_that_is_named() {
+    let user = User::new();
+    user.up(&["--nodes", "1", "--cluster", "other"]);
+    user.ok(&["topic", "create", "orders"]);
+    user.fails(&["topic", "delete", "orders"], 6, "no cluster dev");
+}
+
+#[test]
+fn a_file_of_the_finder_does_not_block_a_new_cluster() {
+    let user = User::new();
+    std::fs::create_dir_all(user.cluster()).unwrap();
+    std::fs::write(user.cluster().join(".DS_Store"), "").unwrap();
+    user.up(&["--nodes", "1"]);
 }

@@ -37,18 +37,14 @@ fn nodes_that_cannot_start_again_are_an_error() {
     );
 }
 
-#[tokio::test]
-async fn an_isolated_node_is_not_counted_as_ready() {
+#[test]
+fn an_isolated_node_is_not_counted_as_ready() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["net", "partition", "1", "2,3"]);
-    crate::wait::until("node-1 alone is not ready", async || {
-        let line = user.ok(&["up", "-d", "--wait", "none"]);
-        line.starts_with("READY cluster=dev nodes=2 ")
-            .then_some(())
-            .ok_or(line)
-    })
-    .await;
+    let line = user.ok(&["up", "-d", "--wait", "quorum"]);
+    assert!(line.starts_with("READY cluster=dev nodes=2 "), "{line}");
+    assert!(!line.contains("leader=node-1"), "{line}");
     user.fails(&["up", "-d"], 3, "net heal");
 }
 
@@ -102,4 +98,23 @@ async fn a_node_that_another_program_stops_counts_as_paused() {
         })
         .await;
     }
+}
+
+#[test]
+fn a_scenario_does_not_begin_while_a_node_is_down() {
+    let user = User::new();
+    user.up(&[]);
+    user.ok(&["kill", "2"]);
+    let scenario = ["scenario", "leader-failover", "--cluster", "dev"];
+    user.fails(&scenario, 5, "node-2 of cluster dev is down");
+}
+
+#[test]
+fn a_node_with_slow_links_is_ready() {
+    let user = User::new();
+    user.up(&[]);
+    user.ok(&["net", "slow", "1=3", "400ms"]);
+    user.ok(&["net", "slow", "2=3", "400ms"]);
+    let line = user.ok(&["up", "-d"]);
+    assert!(line.starts_with("READY cluster=dev nodes=3 "), "{line}");
 }

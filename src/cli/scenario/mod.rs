@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::cluster::user_dirs;
+use super::cluster::{Cluster, user_dirs};
 use super::engine;
 use super::outcome::{CommandResult, Failure, Outcome};
 use super::printer::Printer;
@@ -83,7 +83,11 @@ fn settings(args: &Args, plan: &RunPlan) -> Result<Settings, Failure> {
 fn engine(printer: &Printer, args: &Args) -> Result<Engine, Failure> {
     let name = args.options.engine.engine.as_deref();
     if let Some(cluster) = &args.cluster {
-        let engine = locate(&user_dirs(), cluster)?.engine;
+        let engine = Cluster {
+            name: cluster.clone(),
+        }
+        .spec()?
+        .engine;
         if let Some(name) = name
             && engine::remote(name)?.name() != engine.name()
         {

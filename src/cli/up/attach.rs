@@ -61,7 +61,10 @@ async fn until_ready(
     args: &Args,
     deadline: Instant,
 ) -> Result<ClusterStatus, Failure> {
-    let began = Instant::now();
+    let (began, engine) = (
+        Instant::now(),
+        locate(&user_dirs(), &args.cluster.named().name)?.engine,
+    );
     // The dashboard shows what is not ready.
     let wait = if args.ui {
         AwaitedNodes::None
@@ -69,8 +72,12 @@ async fn until_ready(
         args.wait
     };
     loop {
-        let status = handle.nodes().await?;
+        let mut status = handle.nodes().await?;
         let required = wait.required(status.nodes.len());
+        let seems_ready = status.ready_nodes() >= required;
+        if seems_ready && required > 0 {
+            handle.confirm_ready(&mut status, &engine).await;
+        }
         if required == 0 || status.took_ms.is_some() && status.ready_nodes() >= required {
             return Ok(status);
         }
@@ -94,6 +101,7 @@ async fn until_ready(
             .any(|node| node.state == NodeState::Starting);
         let gives_up = has_lasting_link_fault(&status)
             && !is_starting
+            && !seems_ready
             && args.timeout.is_none()
             && status.engine.is_none()
             && began.elapsed() > DESPITE_FAULT_WITHIN;

@@ -89,7 +89,8 @@ impl RunPlan {
         let brokers: Vec<SocketAddr> = match &self.target {
             Target::Fresh(_) => return Ok(()),
             Target::Named(name) => {
-                ClusterHandle::connect(&self.user_dirs, name).await?;
+                let handle = ClusterHandle::connect(&self.user_dirs, name).await?;
+                handle.nodes().await?.require_all_running()?;
                 let spec = locate(&self.user_dirs, name)?;
                 register_profiles(&spec, None);
                 spec.node_ids()

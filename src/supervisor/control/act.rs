@@ -1,13 +1,15 @@
 //! Executes `kill`, `stop`, `start`, `restart`, `pause` and `resume`: resolves the selector to
 //! nodes, applies the action, waits until it has taken effect, and measures how long that takes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::election::{ElectionGroup, ElectionMeasurement};
-use super::probe::is_listening;
+use super::probe::{is_listening, metadata_within};
 use super::selector::SelectorContext;
 use super::server::ControlContext;
 use super::{ActionRequest, ActionResult, NodeAction};
@@ -20,6 +22,8 @@ use crate::supervisor::status::{ClusterStatus, NodeState, NodeView};
 const REAPED_WITHIN: Duration = Duration::from_secs(10);
 /// The children of an engine's command are killed after it, and need this long to close their ports.
 const CLOSED_WITHIN: Duration = Duration::from_secs(3);
+/// A broker that does not answer for this long counts as paused.
+const SILENT_FOR: Duration = Duration::from_millis(200);
 const CHECK_EVERY: Duration = Duration::from_millis(5);
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
 const PAUSED_WITHIN: Duration = Duration::from_secs(3);
@@ -50,7 +54,11 @@ pub async fn act(
     );
     let work = async {
         apply(context, request, &nodes).await?;
-        Ok::<_, ControlError>(began.elapsed())
+        let took = began.elapsed();
+        if request.action == NodeAction::Pause && !context.engine.is_own() {
+            verify_brokers_paused(context, &nodes).await?;
+        }
+        Ok::<_, ControlError>(took)
     };
     let (took, elected) = tokio::join!(work, elected);
     warnings.extend(elected.warning);
@@ -164,31 +172,65 @@ async fn apply_one(
             if context.engine.is_own() {
                 return Ok(());
             }
-            ports_closed(context, nodes).await
+            let ports = || {
+                let status = context.current();
+                let exited = selected(&status, nodes).filter(|node| node.pid.is_none());
+                exited.map(|node| (node.id, node.ports.kafka)).collect()
+            };
+            wait_until_ports_close(&before.cluster, ports).await
         }
         _ => Ok(()),
     }
 }
 
 /// Proves that the brokers of another engine have ended with their commands. A broker in another
-/// process group, such as one in a container, does not get the signal.
-async fn ports_closed(context: &ControlContext, nodes: &[NodeId]) -> Result<(), ControlError> {
+/// process group, such as one in a container, does not get the signal. `exited` returns the nodes whose
+/// commands have exited, with their Kafka ports.
+pub async fn wait_until_ports_close(
+    cluster: &str,
+    exited: impl Fn() -> BTreeMap<NodeId, u16>,
+) -> Result<(), ControlError> {
     let deadline = Instant::now() + CLOSED_WITHIN;
-    loop {
-        let status = context.current();
-        let open = selected(&status, nodes)
-            .find(|node| node.pid.is_none() && is_listening(node.ports.kafka));
-        let Some(node) = open else { return Ok(()) };
+    while let Some((node, port)) = exited().into_iter().find(|(_, port)| is_listening(*port)) {
         if Instant::now() > deadline {
-            let message = format!(
-                "the command of {} has exited, but port {} is still open",
-                node.name, node.ports.kafka
-            );
-            let error = ControlError::new(ControlErrorCode::Precondition, message);
-            return Err(error.with_problem(&status.cluster, Problem::DetachedBroker));
+            let message =
+                format!("the command of {node} has exited, but port {port} is still open");
+            return Err(detached_broker(cluster, message));
         }
         sleep(CHECK_EVERY).await;
     }
+    Ok(())
+}
+
+/// Checks that the brokers of another engine were paused with their commands. If one of them answers,
+/// the commands are resumed.
+async fn verify_brokers_paused(
+    context: &ControlContext,
+    nodes: &[NodeId],
+) -> Result<(), ControlError> {
+    let status = context.current();
+    let probes = selected(&status, nodes).map(async |node| {
+        let answer = metadata_within(node.ports.kafka, &[], SILENT_FOR).await;
+        // A short pause may have ended meanwhile.
+        let is_paused = context.current().nodes[node.id.position()].state == NodeState::Paused;
+        (answer.is_ok() && is_paused).then_some(node.id)
+    });
+    let Some(node) = join_all(probes).await.into_iter().flatten().next() else {
+        return Ok(());
+    };
+    let resume = Command::Act {
+        action: NodeAction::Resume,
+        nodes: nodes.to_vec(),
+        lasting: None,
+    };
+    context.command(resume).await?;
+    let message = format!("the command of {node} was paused, but its broker still answers");
+    Err(detached_broker(&status.cluster, message))
+}
+
+fn detached_broker(cluster: &str, message: String) -> ControlError {
+    ControlError::new(ControlErrorCode::Precondition, message)
+        .with_problem(cluster, Problem::DetachedBroker)
 }
 
 /// Waits until the nodes are ready. If less than a majority of the cluster is running, they cannot

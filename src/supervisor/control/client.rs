@@ -7,16 +7,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::act::wait_until_ports_close;
+use super::probe::metadata_within;
 use super::selector::Selector;
 use super::{ActionRequest, ActionResult, NodeAction, Request, Response};
 use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
-use crate::model::{ClusterSpec, NodeId};
+use crate::model::{ClusterSpec, Engine, NodeId};
 use crate::supervisor::actor::Command;
 use crate::supervisor::clients::fault::ClientFault;
 use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
@@ -24,9 +27,9 @@ use crate::supervisor::event::ClusterEvent;
 use crate::supervisor::network::{Fault, link_probe};
 use crate::supervisor::process::lines::Lines;
 use crate::supervisor::state_dir::name::ClusterName;
-use crate::supervisor::state_dir::user_dirs::UserDirs;
+use crate::supervisor::state_dir::user_dirs::{UserDirs, socket_name};
 use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
-use crate::supervisor::status::ClusterStatus;
+use crate::supervisor::status::{ClusterStatus, NodeView};
 use crate::supervisor::traffic::{Activity, Traffic};
 
 /// How long a new supervisor may take to bind its socket.
@@ -35,6 +38,10 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 const CONNECT_AGAIN: Duration = Duration::from_millis(5);
 /// Timeout of simple requests.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// Timeout of a probe through a link, which `net slow` may delay.
+const LINK_WITHIN: Duration = Duration::from_secs(5);
+/// Timeout of a request to one of our own nodes.
+const PROBE_WITHIN: Duration = Duration::from_secs(1);
 /// Timeout of actions, long enough for a rolling restart of many nodes. The supervisor has a
 /// shorter deadline for each node.
 const ACT_WITHIN: Duration = Duration::from_mins(10);
@@ -208,20 +215,78 @@ impl ClusterHandle {
         link_probe::answers(address, greeting, within).await
     }
 
+    /// Marks a node as not ready if it does not answer, or if a network fault separates it from the
+    /// majority; and all nodes if that is the leader. The supervisor detects both only after a timeout.
+    pub async fn confirm_ready(&self, status: &mut ClusterStatus, engine: &Engine) {
+        let within = engine.request_timeout(PROBE_WITHIN);
+        let probes = status.nodes.iter().map(async |node| {
+            if !node.is_ready() {
+                return node.waiting_for.clone();
+            }
+            if metadata_within(node.ports.kafka, &[], within)
+                .await
+                .is_err()
+            {
+                return Some(format!("a Metadata response on port {}", node.ports.kafka));
+            }
+            let has_link_fault = status.faults.iter().any(|fault| fault.id.is_some());
+            let is_isolated = has_link_fault
+                && !self
+                    .reaches_majority(node.id, status, within.max(LINK_WITHIN))
+                    .await;
+            is_isolated.then(|| String::from("links to a majority of the nodes"))
+        });
+        let results = join_all(probes).await;
+        for (node, waiting_for) in status.nodes.iter_mut().zip(results) {
+            node.waiting_for = waiting_for;
+        }
+        let is_lost_leader =
+            |node: &NodeView| status.leader.as_ref() == Some(&node.name) && !node.is_ready();
+        if status.nodes.iter().any(is_lost_leader) {
+            for node in status.nodes.iter_mut().filter(|node| node.is_ready()) {
+                node.waiting_for = Some(String::from("a new leader"));
+            }
+        }
+    }
+
+    async fn reaches_majority(
+        &self,
+        from: NodeId,
+        status: &ClusterStatus,
+        within: Duration,
+    ) -> bool {
+        let peers = status.nodes.iter().filter(|peer| peer.id != from);
+        let probes = join_all(peers.map(|peer| self.probe_link(from, peer.id, within))).await;
+        probes.iter().flatten().count() >= status.nodes.len() / 2
+    }
+
     /// Stops the cluster and waits until its supervisor has exited.
     pub async fn down(&self) -> Result<(), ControlError> {
         let mut connection = self.dial().await?;
         let spec = self.dir.load_spec().ok().flatten();
-        let grace = spec.map_or(STOP_GRACE, |spec| spec.engine.down_grace());
+        let grace = spec
+            .as_ref()
+            .map_or(STOP_GRACE, |spec| spec.engine.down_grace());
         let deadline = Instant::now() + grace + ANSWER_WITHIN;
         let request = Request::Command(Command::Down);
         self.exchange::<()>(&mut connection, &request, deadline)
             .await?;
         // Wait until the connection ends: the supervisor has then released its lock and exited.
         let ended = timeout_at(deadline, connection.responses.next()).await;
-        ended
-            .map(drop)
-            .map_err(|_elapsed| locked(&self.name, self.dir.path(), "its supervisor does not exit"))
+        ended.map(drop).map_err(|_elapsed| {
+            locked(&self.name, self.dir.path(), "its supervisor does not exit")
+        })?;
+        match spec.filter(|spec| !spec.engine.is_own()) {
+            Some(spec) => {
+                wait_until_ports_close(&spec.name, || {
+                    spec.node_ids()
+                        .map(|id| (id, spec.ports.of(id).kafka))
+                        .collect()
+                })
+                .await
+            }
+            None => Ok(()),
+        }
     }
 
     /// Subscribes to all events from now on.
@@ -317,8 +382,8 @@ impl ClusterHandle {
             .socket()
             .or_else(computed)
             .map_err(io::Error::other)?;
-        // The path is empty while the supervisor writes it.
-        if path.as_os_str().is_empty() {
+        // The path is empty while the supervisor writes it. A copy of a directory has the path of the original.
+        if !path.ends_with(socket_name(self.name.as_str(), self.dir.path())) {
             return Err(io::ErrorKind::NotFound.into());
         }
         UnixStream::connect(path).await

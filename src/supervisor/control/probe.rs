@@ -75,7 +75,16 @@ async fn repeat<F: Future<Output = (NodeEvent, bool)>>(
 
 /// The Metadata response of the broker on `port` for these topics.
 pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, String> {
-    let admin = Admin::connect(loopback(port), ANSWER_WITHIN).await;
+    metadata_within(port, topics, ANSWER_WITHIN).await
+}
+
+/// [`metadata`] with another timeout for each request.
+pub async fn metadata_within(
+    port: u16,
+    topics: &[&str],
+    within: Duration,
+) -> Result<ClusterView, String> {
+    let admin = Admin::connect(loopback(port), within).await;
     let admin = admin.map_err(|error| error.to_string())?;
     let view = admin.metadata(Some(topics)).await;
     view.map_err(|error| error.to_string())

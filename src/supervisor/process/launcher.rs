@@ -126,6 +126,8 @@ impl SupervisorProcess {
         mut hurry: impl AsyncFnMut(),
     ) -> Result<StopOutcome, ControlError> {
         self.stdin = None;
+        // A paused supervisor cannot read the end of its stdin. If the signal fails, so does the wait below.
+        drop(send(&self.child, Signal::SIGCONT));
         let deadline = Instant::now() + EXITED_WITHIN;
         let mut outcome = StopOutcome::Graceful;
         loop {

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use tokio::io::AsyncWriteExt;
@@ -32,6 +33,9 @@ use crate::supervisor::engine::launch::EngineCommand;
 /// second. The default is ten seconds, in which a node that creates and deletes many topics grows by
 /// 30 %.
 const ALLOCATOR_OPTIONS: &str = "dirty_decay_ms:1000";
+const SHELL: &str = "/bin/sh";
+/// Pause between two checks whether a process group is empty.
+const CHECK_GROUP_EVERY: Duration = Duration::from_millis(5);
 
 /// Starts processes of one program, usually our own executable.
 #[derive(Debug, Clone)]
@@ -49,6 +53,8 @@ pub struct NodeProcess {
     is_own_engine: bool,
     /// Kills the processes that another engine has started, and a node that the kernel would not kill.
     watcher: Option<ExitWatcher>,
+    /// The process group of an engine during a graceful stop. A script may exit before its broker.
+    stopping_group: Option<Pid>,
 }
 
 impl Spawner {
@@ -84,6 +90,7 @@ impl Spawner {
             stdin: child.stdin.take(),
             reports: child.stdout.take(),
             is_own_engine: true,
+            stopping_group: None,
             watcher: watcher.transpose()?,
             child,
         })
@@ -102,6 +109,7 @@ impl Spawner {
             .spawn()?;
         Ok(NodeProcess {
             is_own_engine: false,
+            stopping_group: None,
             watcher: Some(ExitWatcher::killing_group_of(&child)?),
             stdin: None,
             reports: None,
@@ -187,6 +195,7 @@ impl ExitWatcher {
             .stdin(Stdio::piped())
             .spawn()
             .map(Self)
+            .map_err(|error| io::Error::new(error.kind(), format!("{SHELL}: {error}")))
     }
 
     /// Runs the script now, and waits for it.
@@ -204,7 +213,7 @@ impl ExitWatcher {
 }
 
 fn shell(script: &str) -> Command {
-    let mut command = Command::new("/bin/sh");
+    let mut command = Command::new(SHELL);
     command
         .args(["-c", script])
         .stdin(Stdio::null())
@@ -224,26 +233,29 @@ pub async fn shell_command(script: &str, stderr: File) -> io::Result<ExitStatus>
     status
 }
 
-/// Signals the process group that a child leads. Does nothing if the child was reaped.
-fn send_to_group(leader: &Child, signal: Signal) -> io::Result<()> {
-    match leader.id() {
-        Some(pid) => Ok(killpg(Pid::from_raw(pid.cast_signed()), signal)?),
-        None => Ok(()),
-    }
-}
-
 impl NodeProcess {
     /// `None` once the process was reaped.
     pub fn pid(&self) -> Option<u32> {
         self.child.id()
     }
 
-    /// Sends a signal. Does nothing if the process was reaped.
-    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+    /// Sends a signal, for another engine to its process group. Does nothing if the node has exited.
+    pub fn signal(&mut self, signal: Signal) -> io::Result<()> {
         if self.is_own_engine {
-            send(&self.child, signal)
-        } else {
-            send_to_group(&self.child, signal)
+            return send(&self.child, signal);
+        }
+        let leader = self.pid().map(|pid| Pid::from_raw(pid.cast_signed()));
+        let Some(group) = leader.or(self.stopping_group) else {
+            return Ok(());
+        };
+        match signal {
+            Signal::SIGTERM | Signal::SIGINT => self.stopping_group = Some(group),
+            Signal::SIGKILL => self.stopping_group = None,
+            _ => {}
+        }
+        match killpg(group, signal) {
+            Err(Errno::ESRCH) => Ok(()),
+            sent => Ok(sent?),
         }
     }
 
@@ -252,8 +264,17 @@ impl NodeProcess {
         self.stdin = None;
     }
 
+    /// Waits until the node has exited. It can be called again after a cancellation.
     pub async fn wait(&mut self) -> ProcessExit {
         let exit = self.child.wait().await;
+        // The id of a process group is not reused while the group has members. After the grace period the
+        // supervisor sends SIGKILL, which ends this loop.
+        while self
+            .stopping_group
+            .is_some_and(|group| killpg(group, None).is_ok())
+        {
+            tokio::time::sleep(CHECK_GROUP_EVERY).await;
+        }
         // Our own node has no children, and its pid may be reused now.
         if let Some(watcher) = self.watcher.take_if(|_| self.is_own_engine) {
             watcher.cancel().await;

@@ -134,7 +134,7 @@ async fn execute(
     Ok(None)
 }
 
-async fn pause(process: &NodeProcess) -> io::Result<Option<NodeEvent>> {
+async fn pause(process: &mut NodeProcess) -> io::Result<Option<NodeEvent>> {
     process.signal(Signal::SIGSTOP)?;
     let deadline = Instant::now() + PAUSED_WITHIN;
     while process.pid().is_some() {

@@ -1,5 +1,8 @@
 //! The signals that ask a process to stop: SIGINT (Ctrl-C), SIGTERM and SIGHUP.
 
+use std::sync::Arc;
+
+use nix::sys::signal::SigSet;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 #[derive(Debug)]
@@ -28,4 +31,11 @@ impl TerminationSignals {
             Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
         }
     }
+}
+
+/// Undoes two things that this process and its children would inherit from its parent. A blocked SIGTERM
+/// prevents a graceful stop, and with an ignored SIGCHLD the kernel discards exit codes.
+pub fn reset_inherited_signals() -> std::io::Result<()> {
+    SigSet::empty().thread_set_mask()?;
+    signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default()).map(drop)
 }

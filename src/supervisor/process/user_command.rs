@@ -44,8 +44,9 @@ pub fn has_terminal() -> bool {
 }
 
 impl UserCommand {
-    /// Spawns a program with its arguments, and with additional environment variables.
-    pub fn spawn(
+    /// Spawns a program with its arguments, and with additional environment variables. They must
+    /// include a `CHRONIK_CLUSTER` that no other command has.
+    pub async fn spawn(
         words: &[OsString],
         environment: &[(&str, String)],
         stdout: StdoutTarget,
@@ -68,8 +69,15 @@ impl UserCommand {
         if stdout == StdoutTarget::Stderr {
             command.stdout(io::stderr());
         }
+        let cluster = environment
+            .iter()
+            .find(|(key, _)| *key == "CHRONIK_CLUSTER");
+        let (_, cluster) = cluster.expect("the variables name the cluster");
+        // This watcher kills the command if `run` dies before the second watcher has started.
+        let startup_watcher = killing_clients_of(cluster)?;
         let child = command.spawn()?;
         let watcher = signalling_all(&child, Signal::SIGKILL)?;
+        startup_watcher.cancel().await;
         Ok(Self {
             child,
             group,
@@ -99,6 +107,14 @@ impl UserCommand {
         }
         exit
     }
+}
+
+/// A watcher that kills the processes whose environment names this cluster. It needs `ps`. Further
+/// rounds kill the processes that were started during the one before.
+fn killing_clients_of(cluster: &str) -> io::Result<ExitWatcher> {
+    let script = r#"clients() { ps axeww -o pid= -o command= | grep -E " CHRONIK_CLUSTER[=]$1( |$)" | awk '{print $1}'; }
+        for round in 1 2 3 4 5; do kill -s KILL $(clients "$1") || break; done"#;
+    ExitWatcher::spawn(script, cluster)
 }
 
 /// A watcher that signals the process group that a child leads, if any, and the child's descendants

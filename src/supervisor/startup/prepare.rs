@@ -92,12 +92,15 @@ pub async fn prepare(
         )
     });
     match prepare_spec(user_dirs, claimed.dir(), request).await {
-        Ok((spec, lease, notices)) => Ok(PreparedCluster {
-            claimed,
-            spec,
-            lease,
-            notices: lost.into_iter().chain(notices).collect(),
-        }),
+        Ok((spec, lease, notices)) => {
+            claimed.store_id()?;
+            Ok(PreparedCluster {
+                claimed,
+                spec,
+                lease,
+                notices: lost.into_iter().chain(notices).collect(),
+            })
+        }
         Err(error) => Err(remove_if_new(claimed, error)),
     }
 }

@@ -3,10 +3,10 @@
 use std::io;
 use std::path::Path;
 
-use super::claim::{ClaimResult, ClaimedDir, is_stale_link, take_existing};
+use super::claim::{ClaimResult, ClaimedDir, take_existing};
 use super::name::ClusterName;
 use super::user_dirs::UserDirs;
-use super::{ClusterDir, DirectoryError, io_error};
+use super::{ClusterDir, DirectoryError, create_private, io_error, link, spec_in};
 
 #[derive(Debug)]
 pub struct ClusterEntry {
@@ -17,6 +17,25 @@ pub struct ClusterEntry {
 /// The directory of a cluster; `None` if there is no cluster of this name.
 pub fn find(user_dirs: &UserDirs, name: &ClusterName) -> Option<ClusterDir> {
     entry_at(&user_dirs.clusters().join(name.as_str()))
+}
+
+/// Links the name of the cluster in `path` to it, unless the name stands for a cluster already. The
+/// cluster may have been created with another data home. Does nothing if `path` has no cluster.
+pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError> {
+    let name = spec_in(path).and_then(|spec| spec.name.parse::<ClusterName>().ok());
+    let Some(name) = name.filter(|name| find(user_dirs, name).is_none()) else {
+        return Ok(());
+    };
+    let clusters = user_dirs.clusters();
+    create_private(&clusters).map_err(io_error("create", &clusters))?;
+    let entry = clusters.join(name.as_str());
+    if entry.is_symlink() {
+        link::remove(&entry)?;
+    }
+    link::create(
+        &entry,
+        &path.canonicalize().map_err(io_error("find", path))?,
+    )
 }
 
 /// All clusters of this user, running or stopped, sorted by name.
@@ -43,7 +62,7 @@ fn entry_at(path: &Path) -> Option<ClusterDir> {
     let dir = ClusterDir {
         path: std::fs::canonicalize(path).ok()?,
     };
-    (dir.is_ours() && !is_stale_link(path)).then_some(dir)
+    (dir.is_ours() && !link::is_stale(path) && !link::has_other_id(path)).then_some(dir)
 }
 
 /// Removes ephemeral clusters whose supervisor has exited. Returns their names.

@@ -13,6 +13,7 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use tokio::task::spawn_blocking;
 
+use super::link;
 use super::name::ClusterName;
 use super::user_dirs::UserDirs;
 use super::{
@@ -45,6 +46,11 @@ pub struct ClaimedDir {
 impl ClaimedDir {
     pub fn dir(&self) -> &ClusterDir {
         &self.dir
+    }
+
+    /// Ties the cluster's name to the id in its spec. Call this after the first spec was saved.
+    pub fn store_id(&self) -> Result<(), DirectoryError> {
+        link::store_id(&self.entry)
     }
 
     /// Completes when the cluster's directory, its content or the link to it was removed. No command
@@ -85,7 +91,7 @@ impl ClaimedDir {
         }
         if self.entry.is_symlink() && (!self.entry.exists() || still_there(&self.lock, &self.entry))
         {
-            std::fs::remove_file(&self.entry).map_err(io_error("remove", &self.entry))?;
+            link::remove(&self.entry)?;
         }
         if std::fs::metadata(&self.log).is_ok_and(|log| log.len() == 0) {
             std::fs::remove_file(&self.log).map_err(io_error("remove", &self.log))?;
@@ -104,23 +110,23 @@ impl ClaimedDir {
 }
 
 /// Removes the cluster's files, and the directory if it is empty then: the user may have added files.
-/// The marker is the last file, so that an interrupted wipe can be repeated.
+/// The spec and the marker are the last files, so that an interrupted wipe can be repeated.
 fn remove_contents(path: &Path) -> io::Result<()> {
     let keeps_logs = path.join(KEEP_LOGS).exists();
-    for entry in std::fs::read_dir(path)? {
-        let entry = entry?.path();
-        if !belongs_to_cluster(&entry) {
-            continue;
-        }
-        if keeps_logs && entry.join(NODE_LOG).exists() {
-            let files = std::fs::read_dir(entry)?.map(|file| Ok(file?.path()));
-            let files: Vec<PathBuf> = files.collect::<io::Result<_>>()?;
+    let nodes = spec_in(path).map_or(usize::MAX, |spec| spec.nodes());
+    let entries = paths_in(path)?;
+    let is_node = |entry: &&PathBuf| node_id(entry).is_some_and(|id| (1..=nodes).contains(&id));
+    for node in entries.iter().filter(is_node) {
+        if keeps_logs && node.join(NODE_LOG).exists() {
+            let files = paths_in(node)?;
             let mut others = files.iter().filter(|file| !file.ends_with(NODE_LOG));
             others.try_for_each(|file| remove(file))?;
         } else {
-            remove(&entry)?;
+            remove(node)?;
         }
     }
+    let mut state_files = entries.iter().filter(|entry| is_state_file(entry));
+    state_files.try_for_each(|file| remove(file))?;
     std::fs::remove_file(path.join(MARKER))?;
     match std::fs::remove_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
@@ -128,13 +134,27 @@ fn remove_contents(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether chronik-dev has created this entry of a cluster's directory. False for the marker.
-fn belongs_to_cluster(entry: &Path) -> bool {
+fn paths_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = std::fs::read_dir(dir)?;
+    entries.map(|entry| Ok(entry?.path())).collect()
+}
+
+/// The id in the name of a node's directory.
+fn node_id(path: &Path) -> Option<usize> {
+    let id = path.file_name()?.to_str()?.strip_prefix("node-")?;
+    id.parse()
+        .ok()
+        .filter(|number: &usize| number.to_string() == id)
+}
+
+/// Whether chronik-dev has created this file of a cluster's directory. False for the marker.
+fn is_state_file(entry: &Path) -> bool {
     let name = entry.file_name().unwrap_or_default().to_string_lossy();
-    let is_node = name
-        .strip_prefix("node-")
-        .is_some_and(|id| id.parse::<u16>().is_ok());
-    is_node || name.starts_with(SPEC) || [FORMED, CONTROL, KEEP_LOGS].contains(&&*name)
+    let is_spec = name.strip_prefix(SPEC).is_some_and(|suffix| {
+        ["", ".new", ".copy", ".copy.new"].contains(&suffix)
+            || suffix.trim_end_matches(char::is_numeric) == ".bad"
+    });
+    is_spec || [FORMED, CONTROL, KEEP_LOGS].contains(&&*name)
 }
 
 fn remove(path: &Path) -> io::Result<()> {
@@ -156,9 +176,9 @@ pub fn claim(
     let entry = clusters.join(name.as_str());
     let lost = std::fs::read_link(&entry)
         .ok()
-        .filter(|_| is_stale_link(&entry));
+        .filter(|_| link::is_stale(&entry));
     if lost.is_some() {
-        std::fs::remove_file(&entry).map_err(io_error("remove", &entry))?;
+        link::remove(&entry)?;
     }
     // The system removes temporary directories.
     let is_ephemeral = |path: &PathBuf| {
@@ -177,18 +197,20 @@ pub fn claim(
         };
         match take(user_dirs, name, path)? {
             Some(ClaimResult::Taken(claimed)) => return mark(ClaimedDir { lost, ..claimed }),
-            Some(busy) => return Ok(busy),
+            Some(ClaimResult::Busy(dir)) => {
+                // The cluster may have been started with another data home.
+                if dir.may_have_spec() && matches!(home, DataLocation::Chosen(_)) && !entry.exists()
+                {
+                    link::create(&entry, dir.path())?;
+                } else if link::has_other_id(&entry) {
+                    link::store_id(&entry)?;
+                }
+                return Ok(ClaimResult::Busy(dir));
+            }
             // The directory was removed before we got the lock: try again.
             None => {}
         }
     }
-}
-
-/// Whether an entry of [`UserDirs::clusters`] links to a directory that is gone, or that another cluster
-/// uses by now.
-pub fn is_stale_link(entry: &Path) -> bool {
-    let has_other_cluster = || spec_in(entry).is_some_and(|spec| !entry.ends_with(&spec.name));
-    entry.is_symlink() && (!entry.exists() || has_other_cluster())
 }
 
 /// Claims the directory of an existing cluster; `None` if it was removed meanwhile.
@@ -233,8 +255,20 @@ fn make(
             "the path is not valid UTF-8",
         )));
     }
+    // A wipe of the other cluster would remove it.
+    if is_inside_a_node(&path) {
+        return Err(io_error("use", &path)(io::Error::other(
+            "the path is inside the node directory of another cluster",
+        )));
+    }
     create_private(&path).map_err(io_error("create", &path))?;
     canonical(&path)
+}
+
+fn is_inside_a_node(path: &Path) -> bool {
+    let existing = path.ancestors().find_map(|path| path.canonicalize().ok());
+    let mut above = existing.iter().flat_map(|path| path.ancestors());
+    above.any(|dir| node_id(dir).is_some() && dir.with_file_name(MARKER).exists())
 }
 
 /// Locks a directory; `None` if it was removed meanwhile.
@@ -294,16 +328,19 @@ fn still_there(lock: &File, path: &Path) -> bool {
 fn mark(claimed: ClaimedDir) -> Result<ClaimResult, DirectoryError> {
     let path = claimed.dir.path();
     if !claimed.dir.is_ours() {
-        let mut content = std::fs::read_dir(path).map_err(io_error("read", path))?;
-        if content.next().is_some() {
+        let content = paths_in(path).map_err(io_error("read", path))?;
+        // The Finder of macOS adds this file, and a wipe keeps it.
+        if content.iter().any(|file| !file.ends_with(".DS_Store")) {
             return Err(DirectoryError::NotOurs(path.to_owned()));
         }
         claimed.dir.mark()?;
     }
     let entry = &claimed.entry;
     if !entry.exists() {
-        std::os::unix::fs::symlink(path, entry).map_err(io_error("link", entry))?;
+        link::create(entry, path)?;
     }
+    // This removes the stored id if the directory has no spec yet.
+    claimed.store_id()?;
     if !claimed.dir.spec_file().exists() && claimed.dir.node(NodeId(1)).exists() {
         return Err(DirectoryError::Headless(path.to_owned()));
     }

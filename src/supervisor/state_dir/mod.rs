@@ -14,6 +14,7 @@
 
 mod catalog;
 mod claim;
+mod link;
 pub mod name;
 #[cfg(test)]
 mod tests;
@@ -29,7 +30,7 @@ use std::path::{Path, PathBuf};
 use crate::model::{ClusterSpec, NodeId, SealError, seal, unseal};
 use crate::platform::{DiskSpace, disk_space};
 
-pub use catalog::{ClusterEntry, abandoned, find, list, sweep};
+pub use catalog::{ClusterEntry, abandoned, find, list, register, sweep};
 pub use claim::{ClaimResult, ClaimedDir, claim, spec_in, take_existing};
 
 const MARKER: &str = ".chronik-dev";
@@ -98,6 +99,11 @@ pub struct ClusterDir {
 impl ClusterDir {
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether `path` leads to this directory.
+    pub fn is_at(&self, path: &Path) -> bool {
+        path.canonicalize().is_ok_and(|path| path == self.path)
     }
 
     pub fn spec_file(&self) -> PathBuf {

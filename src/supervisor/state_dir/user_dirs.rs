@@ -71,12 +71,8 @@ impl UserDirs {
 
     /// A path for the control socket of the cluster in `directory`, in the first private directory
     /// that can be used.
-    ///
-    /// The file name contains a hash of the directory, because clusters in different data
-    /// directories can have the same name.
     pub fn socket(&self, name: &str, directory: &Path) -> Result<PathBuf, UserDirError> {
-        let hash = crc32c::crc32c(directory.as_os_str().as_bytes());
-        let file = format!("{}-{hash:08x}.sock", &name[..name.len().min(24)]);
+        let file = socket_name(name, directory);
         let mut error = None;
         for root in self.runtime_roots() {
             let path = root.join(&file);
@@ -101,6 +97,13 @@ impl UserDirs {
     pub fn private_in(shared: &Path) -> PathBuf {
         shared.join(format!("chronik-dev-{}", nix::unistd::geteuid()))
     }
+}
+
+/// The file name of a cluster's control socket. It contains a hash of the directory, because clusters
+/// in different data directories can have the same name.
+pub fn socket_name(name: &str, directory: &Path) -> String {
+    let hash = crc32c::crc32c(directory.as_os_str().as_bytes());
+    format!("{}-{hash:08x}.sock", &name[..name.len().min(24)])
 }
 
 /// A directory of this user that does not depend on the environment.

@@ -1,0 +1,72 @@
+//! The link from a cluster's name to a directory elsewhere.
+//!
+//! Another cluster may reuse that directory, so `.NAME.id` beside the link stores the cluster's id.
+//! Ephemeral clusters need none: their directories have random names.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use super::{DirectoryError, create_file, io_error, spec_in};
+
+pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
+    remove_id(link)?;
+    match std::os::unix::fs::symlink(directory, link) {
+        // Another `up` has just created it.
+        Err(_) if link.read_link().is_ok_and(|target| target == directory) => Ok(()),
+        created => created.map_err(io_error("link", link)),
+    }?;
+    store_id(link)
+}
+
+/// Stores the id of the cluster that is in the linked directory now. Does nothing if `entry` is no link.
+pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
+    let spec = spec_in(entry).filter(|spec| entry.is_symlink() && !spec.ephemeral);
+    let Some(id) = spec.map(|spec| spec.id.to_string()) else {
+        return remove_id(entry);
+    };
+    if stored_id(entry).as_ref() == Some(&id) {
+        return Ok(());
+    }
+    let path = id_file(entry);
+    let written = create_file(&path).and_then(|mut file| file.write_all(id.as_bytes()));
+    written.map_err(io_error("write", &path))
+}
+
+/// Whether `entry` links to a directory that is gone, or that a cluster of another name uses by now.
+pub fn is_stale(entry: &Path) -> bool {
+    let has_other_name = || spec_in(entry).is_some_and(|spec| !entry.ends_with(&spec.name));
+    entry.is_symlink() && (!entry.exists() || has_other_name())
+}
+
+/// Whether the linked directory has another cluster than the one that `up` last found there, such as a
+/// restored backup. Only `up` accepts such a cluster.
+pub fn has_other_id(entry: &Path) -> bool {
+    let stored = stored_id(entry).filter(|_| entry.is_symlink());
+    stored.is_some_and(|id| spec_in(entry).is_some_and(|spec| spec.id.to_string() != id))
+}
+
+pub fn remove(link: &Path) -> Result<(), DirectoryError> {
+    std::fs::remove_file(link).map_err(io_error("remove", link))?;
+    remove_id(link)
+}
+
+/// `None` also while the file is being written.
+fn stored_id(link: &Path) -> Option<String> {
+    std::fs::read_to_string(id_file(link))
+        .ok()
+        .filter(|id| !id.is_empty())
+}
+
+fn remove_id(link: &Path) -> Result<(), DirectoryError> {
+    let path = id_file(link);
+    match std::fs::remove_file(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(io_error("remove", &path)),
+    }
+}
+
+/// No cluster's name begins with a dot.
+fn id_file(link: &Path) -> PathBuf {
+    let name = link.file_name().unwrap_or_default().display();
+    link.with_file_name(format!(".{name}.id"))
+}

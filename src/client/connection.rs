@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
-use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::net::TcpStream;
@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 
 use super::api::{Api, InVersion};
 use super::error::ClientError;
-use super::profiles::BrokerProfile;
+use super::profiles::{self, BrokerProfile, ResponseObserver};
 use crate::model::defaults::MAX_FRAME_BYTES;
 use crate::protocol::frame;
 
@@ -64,6 +64,7 @@ pub struct Connection {
     correlation: AtomicI32,
     /// By API key: the highest version that the broker supports. Without an entry, any may be tried.
     highest: BTreeMap<i16, i16>,
+    observer: Option<Arc<dyn ResponseObserver>>,
     end: CloseReason,
     _task: JoinSet<()>,
 }
@@ -102,6 +103,7 @@ impl Connection {
                 return Err(ClientError::refused(addr, other));
             }
         }
+        connection.observer = profiles::observer(addr);
         Ok(connection)
     }
 
@@ -130,6 +132,7 @@ impl Connection {
             queue,
             correlation: AtomicI32::new(0),
             highest: BTreeMap::new(),
+            observer: None,
             end,
             _task: task,
         }
@@ -183,7 +186,11 @@ impl Connection {
     fn prepare<R: Api>(&self, request: R) -> Result<(Outgoing, PendingResponse<R>), ClientError> {
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
         let highest = self.highest.get(&(R::KEY as i16)).copied();
-        let (version, request) = (request.version(highest.unwrap_or(i16::MAX)), request.into());
+        let (version, mut request) = (request.version(highest.unwrap_or(i16::MAX)), request.into());
+        // The flag needs version 7 (KIP-447). Java's consumer also goes on without it.
+        if let (RequestKind::OffsetFetch(fetch), ..7) = (&mut request, version) {
+            fetch.require_stable = false;
+        }
         let frame = frame::encode_request(R::KEY, version, correlation, CLIENT_ID, &request);
         let frame = frame.map_err(|error| {
             ClientError::unsendable(format_args!(
@@ -201,6 +208,10 @@ impl Connection {
             addr: self.addr,
             version,
             answered,
+            observed: self
+                .observer
+                .clone()
+                .map(|observer| (observer, Box::new(request))),
             end: Arc::clone(&self.end),
             request: std::marker::PhantomData,
         };
@@ -246,6 +257,7 @@ pub struct PendingResponse<R> {
     addr: SocketAddr,
     version: i16,
     answered: oneshot::Receiver<Bytes>,
+    observed: Option<(Arc<dyn ResponseObserver>, Box<RequestKind>)>,
     end: CloseReason,
     request: std::marker::PhantomData<fn(R)>,
 }
@@ -255,7 +267,7 @@ impl<R: Api> PendingResponse<R> {
         within(self.addr, timeout, self).await
     }
 
-    fn decode(&self, frame: Bytes) -> Result<R::Answer, ClientError> {
+    fn decode(&self, frame: Bytes) -> Result<ResponseKind, ClientError> {
         let version = self.version;
         let (_correlation, kind) =
             frame::decode_response(R::KEY, version, frame).map_err(|error| {
@@ -264,8 +276,7 @@ impl<R: Api> PendingResponse<R> {
                     format_args!("{:?} v{version}: {}", R::KEY, with_cause(&error)),
                 )
             })?;
-        R::answer(kind)
-            .ok_or_else(|| ClientError::malformed(self.addr, "the response belongs to another API"))
+        Ok(kind)
     }
 }
 
@@ -274,10 +285,15 @@ impl<R: Api> Future for PendingResponse<R> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let answered = std::task::ready!(Pin::new(&mut self.answered).poll(context));
-        Poll::Ready(match answered {
+        let result = match answered {
             Ok(frame) => self.decode(frame),
             Err(_dropped) => Err(end_or_closed(&self.end, self.addr)),
-        })
+        };
+        if let Some((observer, request)) = &self.observed {
+            observer.observe(self.addr, request, result.as_ref());
+        }
+        let other_api = || ClientError::malformed(self.addr, "the response belongs to another API");
+        Poll::Ready(result.and_then(|kind| R::answer(kind).ok_or_else(other_api)))
     }
 }
 
@@ -347,9 +363,10 @@ async fn read_loop(
 fn ended(addr: SocketAddr, left_over: usize) -> ClientError {
     match left_over {
         0 => ClientError::closed(addr, "end of stream"),
-        _ => ClientError::malformed(
+        // A broker that is killed may have sent only a part of its response.
+        _ => ClientError::closed(
             addr,
-            format_args!("the stream ended {left_over} bytes into a frame"),
+            &format!("the stream ended {left_over} bytes into a frame"),
         ),
     }
 }

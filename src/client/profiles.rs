@@ -1,4 +1,4 @@
-//! The expected identity and the API version limits of the brokers at some addresses.
+//! The expected identity, the API version limits and the observers of the brokers at some addresses.
 //!
 //! The table is global, because every client connects again by itself, also to addresses that it has
 //! learned from Metadata. Each new connection looks here, so none can skip the check of identity.
@@ -8,8 +8,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use futures::future::BoxFuture;
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+
+use super::ClientError;
 
 static PROFILES: RwLock<BTreeMap<SocketAddr, BrokerProfile>> = RwLock::new(BTreeMap::new());
+static OBSERVERS: RwLock<BTreeMap<SocketAddr, Arc<dyn ResponseObserver>>> =
+    RwLock::new(BTreeMap::new());
 
 /// Gets the cluster id that a broker reports, and says whether it is the expected broker.
 pub type IdentityCheck = Arc<dyn Fn(Option<String>) -> BoxFuture<'static, bool> + Send + Sync>;
@@ -32,4 +37,25 @@ impl BrokerProfile {
         let profiles = PROFILES.read().unwrap_or_else(PoisonError::into_inner);
         profiles.get(&addr).cloned().unwrap_or_default()
     }
+}
+
+/// Sees the result of each request before the caller does, except those that open a connection.
+pub trait ResponseObserver: std::fmt::Debug + Send + Sync {
+    fn observe(
+        &self,
+        broker: SocketAddr,
+        request: &RequestKind,
+        result: Result<&ResponseKind, &ClientError>,
+    );
+}
+
+/// Applies to all later connections of this process to the address. Replaces an earlier observer.
+pub fn set_observer(addr: SocketAddr, observer: Arc<dyn ResponseObserver>) {
+    let mut observers = OBSERVERS.write().unwrap_or_else(PoisonError::into_inner);
+    observers.insert(addr, observer);
+}
+
+pub(super) fn observer(addr: SocketAddr) -> Option<Arc<dyn ResponseObserver>> {
+    let observers = OBSERVERS.read().unwrap_or_else(PoisonError::into_inner);
+    observers.get(&addr).cloned()
 }

@@ -36,12 +36,24 @@ pub enum Bug {
     PlainBatchStoredTwice,
     /// A new leader returns no records to fetches that wait for more than one byte.
     ConsumersStarve,
-    /// Followers return no records to consumers.
-    FollowersServeNothing,
+    /// Followers return no records to consumers, and do not replace a leader that has failed.
+    PassiveFollowers,
     /// The group coordinators of a restarted node never finish loading.
     CoordinatorStaysDead,
     /// A restarted node gives no producer id to a new producer.
     NoIdAfterRestart,
+    /// A restarted node gives each new producer the id 0.
+    IdRepeatsAfterRestart,
+    /// A restarted node gives out producer ids whose batches every leader rejects.
+    UnknownIdAfterRestart,
+    /// A restarted node returns offset 0 for a group that has committed nothing.
+    NewGroupHasOffsets,
+    /// OffsetFetch returns each committed offset with leader epoch 1000.
+    OffsetHasFutureEpoch,
+    /// A group with two members takes no third one.
+    GroupTakesNoNewMember,
+    /// A restarted node lists every broker with the next higher port.
+    WrongPortAfterRestart,
     /// Consumers receive records that are not committed.
     FetchPastHighWatermark,
     /// Every 50th Fetch response has a high watermark that is 10 too low.

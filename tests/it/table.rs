@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 46] = [
+const TABLE: [Row; 52] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 1),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -42,9 +42,15 @@ const TABLE: [Row; 46] = [
     Row("ack-as-duplicate", "leader-failover", Invariant::AckedIsDurable, 1),
     Row("plain-batch-stored-twice", "leader-failover", Invariant::NoDuplicate, 1),
     Row("consumers-starve", "leader-failover", Invariant::Progress, 1),
-    Row("followers-serve-nothing", "clean-startup", Invariant::AckedIsDurable, 1),
+    Row("passive-followers", "clean-startup", Invariant::AckedIsDurable, 1),
     Row("coordinator-stays-dead", "rolling-restart", Invariant::Progress, 1),
     Row("no-id-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
+    Row("id-repeats-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
+    Row("unknown-id-after-restart", "node-failure-recovery", Invariant::NoDuplicate, 1),
+    Row("new-group-has-offsets", "metadata-persistence", Invariant::Expectations, 1),
+    Row("offset-has-future-epoch", "leader-failover", Invariant::Expectations, 1),
+    Row("group-takes-no-new-member", "leader-failover", Invariant::Expectations, 1),
+    Row("wrong-port-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
     Row("fetch-past-high-watermark", "network-partition", Invariant::HighWatermark, 1),
     Row("high-watermark-regresses", "node-failure-recovery", Invariant::HighWatermark, 1),
     Row("fetch-skips-a-batch", "topic-replication", Invariant::Order, 1),
@@ -171,12 +177,12 @@ fn all_together_never_pass_with_a_bug() {
 }
 
 #[test]
-fn a_failed_check_before_the_fault_does_not_hide_a_late_failover() {
-    let set = "bug=followers-serve-nothing,election.delay.ms=30000";
+fn a_failed_check_before_the_fault_does_not_hide_a_missing_failover() {
+    let set = "bug=passive-followers";
     let output = in_turn(|| User::new().run(&["scenario", "leader-failover", "--set", set]));
     let summary = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{summary}");
-    for failure in ["replicas return the record", "not served for"] {
+    for failure in ["replicas return the record", "no node reports a new leader"] {
         assert!(summary.contains(failure), "{summary}");
     }
     assert!(!summary.contains("no fault was injected"), "{summary}");

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_dev::model::NodeId;
 use chronik_dev::scenarios::history::{
     Commit, CommitOutcome, Event, History, MetadataSeen, Micros, NodeChange, ProduceAttempt,
-    ProduceOutcome, Read, ReadAnswer, Records, TopicPartition, TransactionOutcome, ValueId,
+    ProduceOutcome, Read, ReadAnswer, Records, ReplicaRead, TopicPartition, TransactionOutcome,
+    ValueId,
 };
 
 pub(crate) struct Difference<'a> {
@@ -18,7 +19,7 @@ pub(crate) struct Difference<'a> {
 
 type Rule = fn(&Difference<'_>) -> bool;
 
-const LEGAL: [(&str, Rule); 7] = [
+const LEGAL: [(&str, Rule); 8] = [
     (
         "any request may end without a definite result",
         has_no_result,
@@ -46,6 +47,10 @@ const LEGAL: [(&str, Rule); 7] = [
     (
         "retention may have deleted more or fewer of the old records",
         differs_in_retention,
+    ),
+    (
+        "a hash may have any value if no other read has the same records",
+        is_the_only_hash,
     ),
 ];
 
@@ -214,13 +219,10 @@ fn is_part_of_the_log(history: &History, read: &Read, records: &Records) -> bool
     else {
         return false;
     };
-    let last = history
-        .replicas
-        .iter()
-        .rfind(|copy| copy.partition == read.partition);
     let has_its_epoch = |offset| {
-        let stored = last.and_then(|last| last.records.epoch_at(offset));
-        stored.is_none_or(|stored| records.epoch_at(offset) == Some(stored))
+        let mut reads = all_records(history, read.partition);
+        let other = reads.find(|other| pairs(other).any(|(at, _)| at == offset));
+        other.is_some_and(|other| other.epoch_at(offset) == records.epoch_at(offset))
     };
     pairs(records).eq(expected.take(records.count() as usize))
         && records.end() <= Some(high_watermark)
@@ -369,13 +371,29 @@ fn differs_in_retention(change: &Difference<'_>) -> bool {
     let minimum = &change.history.header.minimum;
     match (change.before, change.after) {
         (Event::Replica(before), Event::Replica(after)) => {
-            let kept = minimum.may_expire(after.end);
+            let kept = minimum.may_expire(after.goal);
             after.log_start <= kept
                 && after.hash == before.hash
                 && same_records(&before.records, &after.records)
         }
         _ => false,
     }
+}
+
+/// A wrong byte changes the hash, but the client then also records the record as unexpected. Only a
+/// LogAppendTime, which the broker chooses, changes the hash alone.
+fn is_the_only_hash(change: &Difference<'_>) -> bool {
+    let (Event::Replica(before), Event::Replica(after)) = (change.before, change.after) else {
+        return false;
+    };
+    let same = change.history.replicas.iter().filter(|read| {
+        read.partition == before.partition && same_records(&read.records, &before.records)
+    });
+    let restored = ReplicaRead {
+        hash: before.hash,
+        ..after.clone()
+    };
+    restored == *before && same.count() == 1
 }
 
 fn pairs(records: &Records) -> impl Iterator<Item = (i64, ValueId)> {
@@ -388,16 +406,19 @@ fn same_records(one: &Records, other: &Records) -> bool {
 
 /// The records of a partition. Readers have seen those that expired.
 fn log(history: &History, partition: TopicPartition) -> BTreeMap<i64, ValueId> {
+    all_records(history, partition).flat_map(pairs).collect()
+}
+
+fn all_records(history: &History, partition: TopicPartition) -> impl Iterator<Item = &Records> {
     let reads = history
         .reads
         .iter()
-        .filter(|read| read.partition == partition);
+        .filter(move |read| read.partition == partition);
     let replicas = history
         .replicas
         .iter()
-        .filter(|copy| copy.partition == partition);
-    let all = reads
+        .filter(move |copy| copy.partition == partition);
+    reads
         .filter_map(Read::records)
-        .chain(replicas.map(|copy| &copy.records));
-    all.flat_map(pairs).collect()
+        .chain(replicas.map(|copy| &copy.records))
 }

@@ -215,3 +215,25 @@ async fn a_request_gets_the_highest_version_that_the_broker_and_its_profile_allo
     };
     assert_eq!(negotiated(capped).await, 2);
 }
+
+#[tokio::test]
+async fn a_connection_that_ends_inside_a_response_is_closed_not_invalid() {
+    let (client, mut broker) = pair().await;
+    let waiting = client.send(ask()).await.unwrap();
+    let (_, _, correlation) = request(&mut broker).await;
+    broker
+        .write_all(&answer(correlation, 0)[..6])
+        .await
+        .unwrap();
+    drop(broker);
+    assert!(matches!(waiting.await, Err(ClientError::Closed { .. })));
+}
+
+#[tokio::test]
+async fn an_old_broker_is_asked_for_offsets_without_the_flag_for_stable_ones() {
+    let (mut client, mut broker) = pair().await;
+    client.highest.insert(ApiKey::OffsetFetch as i16, 6);
+    let fetch = crate::client::group::offsets::question("g", "t", &[0]);
+    let _pending = client.send(fetch.with_require_stable(true)).await.unwrap();
+    assert_eq!(request(&mut broker).await.1, 6);
+}

@@ -80,7 +80,7 @@ enum MembershipState {
     /// Looking for the coordinator.
     Seeking(Membership),
     /// Connected to the coordinator, but not a member of a generation.
-    Joining(Member),
+    Joining(Box<Member>),
     ActiveGeneration(Box<ActiveGeneration>),
 }
 
@@ -178,7 +178,7 @@ impl GroupConsumer {
         self.turn += 1;
         match Member::find(asked, &self.settings.group, who, TIMEOUTS).await {
             Ok(member) => {
-                self.state = MembershipState::Joining(member);
+                self.state = MembershipState::Joining(Box::new(member));
                 Ok(None)
             }
             Err(error) => Ok(Some(MembershipError::Seek(error))),
@@ -199,7 +199,7 @@ impl GroupConsumer {
         };
         let generation = member.who().generation;
         self.state = MembershipState::ActiveGeneration(Box::new(ActiveGeneration {
-            member,
+            member: *member,
             // The start offsets are committed too. If another member gets the partitions before any
             // record is processed, it begins at the same offsets.
             done: consumer.iter().flat_map(Consumer::positions).collect(),
@@ -225,7 +225,7 @@ impl GroupConsumer {
                 self.uncommitted = reading.done;
                 Ok(reading.member)
             }
-            MembershipState::Joining(member) => Ok(member),
+            MembershipState::Joining(member) => Ok(*member),
             MembershipState::Seeking(who) => Err(who),
         };
         match &lost {
@@ -242,7 +242,7 @@ impl GroupConsumer {
             _ => {}
         }
         self.state = match (&lost, member) {
-            (MembershipError::Rejoin(_), Ok(member)) => MembershipState::Joining(member),
+            (MembershipError::Rejoin(_), Ok(member)) => MembershipState::Joining(Box::new(member)),
             // The member keeps its id at the next coordinator.
             (_, Ok(member)) => MembershipState::Seeking(member.who().clone()),
             (_, Err(who)) => MembershipState::Seeking(who),

@@ -103,6 +103,15 @@ impl Member {
         &self.who
     }
 
+    /// The membership for the next [`Self::find`]: a new one if the group has removed this member.
+    pub fn next_membership(&self) -> Membership {
+        if self.expelled {
+            Membership::default()
+        } else {
+            self.who.clone()
+        }
+    }
+
     pub fn coordinator(&self) -> NodeId {
         self.coordinator
     }
@@ -118,7 +127,7 @@ impl Member {
         self.check(joined.error_code)?;
         self.who.generation = joined.generation_id;
         let shares = if joined.leader == joined.member_id {
-            self.share_out(&joined).await?
+            self.share_out(&joined, topic).await?
         } else {
             BTreeMap::new()
         };
@@ -145,6 +154,7 @@ impl Member {
     async fn share_out(
         &self,
         joined: &JoinGroupResponse,
+        own_topic: &str,
     ) -> Result<BTreeMap<String, MemberAssignment>, MembershipError> {
         let mut members = Subscriptions::new();
         for member in &joined.members {
@@ -161,6 +171,13 @@ impl Member {
             .metadata(Some(&topics))
             .await
             .map_err(MembershipError::Seek)?;
+        // A broker may not know the topic yet. With an empty assignment, no member would ever ask again.
+        let own = view
+            .topic(own_topic)
+            .filter(|own| own.partitions.is_empty());
+        if let Some(code) = own.and_then(|own| own.error) {
+            return Err(MembershipError::Seek(self.broker(code)));
+        }
         Ok(assign::range(&members, &partitions_of(&view)))
     }
 

@@ -5,7 +5,7 @@
 //! reports both events. A member that is the group leader assigns partitions with Kafka's range
 //! assignor, which works for members of any client.
 
-mod assign;
+pub mod assign;
 mod consumer;
 mod member;
 pub mod offsets;

@@ -172,20 +172,70 @@ fn is_newly_elected(group: GroupId, term: u64) -> bool {
     term > 1 && since.elapsed() < LATE
 }
 
-/// Bugs `consumers-starve` and `followers-serve-nothing`: whether a fetch that waits for `min_bytes`
+/// Bugs `consumers-starve` and `passive-followers`: whether a fetch that waits for `min_bytes`
 /// gets no records. The final reads of a scenario wait for one byte.
 pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
     match serving {
         ServingRole::Leader { epoch } => {
             planted(Bug::ConsumersStarve) && min_bytes > 1 && epoch >= 2
         }
-        ServingRole::Follower { .. } => planted(Bug::FollowersServeNothing),
+        ServingRole::Follower { .. } => planted(Bug::PassiveFollowers),
     }
+}
+
+/// Bug `passive-followers`: how long the replicas wait after the failure of a leader. No scenario lasts
+/// for a day.
+pub fn election_delay(configured: Duration) -> Duration {
+    if planted(Bug::PassiveFollowers) {
+        return Duration::from_hours(24);
+    }
+    configured
 }
 
 /// Bug `no-id-after-restart`: whether InitProducerId is rejected.
 pub fn withholds_producer_ids() -> bool {
     planted(Bug::NoIdAfterRestart) && is_restarted()
+}
+
+/// With the bug `unknown-id-after-restart`, leaders reject the producer ids from this one on.
+const FIRST_UNKNOWN_ID: i64 = 1 << 60;
+
+/// Bugs `id-repeats-after-restart` and `unknown-id-after-restart`: the id that a new producer gets.
+pub fn producer_id(allocated: i64) -> i64 {
+    if planted(Bug::IdRepeatsAfterRestart) && is_restarted() {
+        0
+    } else if planted(Bug::UnknownIdAfterRestart) && is_restarted() {
+        FIRST_UNKNOWN_ID + allocated
+    } else {
+        allocated
+    }
+}
+
+/// Bug `new-group-has-offsets`: what OffsetFetch returns for a partition without a committed offset.
+pub fn no_offset() -> i64 {
+    if planted(Bug::NewGroupHasOffsets) && is_restarted() {
+        return 0;
+    }
+    -1
+}
+
+/// Bug `offset-has-future-epoch`: the leader epoch that OffsetFetch returns with a committed offset.
+pub fn committed_epoch(epoch: i32) -> i32 {
+    if planted(Bug::OffsetHasFutureEpoch) {
+        1000
+    } else {
+        epoch
+    }
+}
+
+/// Bug `group-takes-no-new-member`: whether a group with this number of members rejects another one.
+pub fn is_group_full(members: usize) -> bool {
+    planted(Bug::GroupTakesNoNewMember) && members >= 2
+}
+
+/// Bug `wrong-port-after-restart`: the port of a broker in a metadata response.
+pub fn reported_port(port: i32) -> i32 {
+    port + i32::from(planted(Bug::WrongPortAfterRestart) && is_restarted())
 }
 
 /// Bug `coordinator-stays-dead`: whether the group coordinators reject all requests.

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 
-use super::{TriggerCounter, is_newly_elected, is_restarted, planted};
+use super::{FIRST_UNKNOWN_ID, TriggerCounter, is_newly_elected, is_restarted, planted};
 use crate::model::Bug;
 use crate::node::cluster::Cluster;
 use crate::node::partition::{Isolation, Partition, ServingRole};
@@ -57,9 +57,14 @@ pub fn stored(entry: LogEntry) -> LogEntry {
     LogEntry { at, payload }
 }
 
-/// Bugs `ack-as-duplicate` and `late-for-idempotent`: the error that a new leader returns instead of
-/// appending a batch.
+/// Bugs `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`: the error that a leader
+/// returns instead of appending a batch.
 pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
+    if planted(Bug::UnknownIdAfterRestart)
+        && BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= FIRST_UNKNOWN_ID)
+    {
+        return Some(ResponseError::UnknownProducerId);
+    }
     if !planted(Bug::AckAsDuplicate) && !planted(Bug::LateForIdempotent) {
         return None;
     }

@@ -191,6 +191,7 @@ fn other_failures(run: &RunReport) -> Vec<String> {
             )
         })
         .collect();
+    lines.dedup();
     if lines.len() > MORE_FAILURES {
         let more = lines.split_off(MORE_FAILURES).len();
         lines.push(format!("and {more} more"));

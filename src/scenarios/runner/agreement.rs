@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn another_port_or_cluster_id_is_wrong_and_another_host_must_be_tried() {
+    fn a_wrong_port_or_cluster_id_fails_and_other_hosts_are_returned() {
         let known = BTreeMap::from([(ONE, address("127.0.0.1:9092"))]);
         let check = |change: fn(&mut ClusterView)| other_addresses(&views(change), &known);
         assert_eq!(check(|_| ()), Ok(Vec::new()));

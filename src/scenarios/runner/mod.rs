@@ -36,7 +36,9 @@ use super::history::{
 };
 use super::metrics::measure;
 use super::report::{self, Conclusion, NodeFiles, RunReport};
-use super::workload::{ATTEMPT_TIMEOUT, HistorySink, Leaders, Recorder, RunContext, SilentBrokers};
+use super::workload::{
+    ATTEMPT_TIMEOUT, HistorySink, Leaders, Recorder, RunContext, SilentBrokers, check_responses,
+};
 use crate::client::producer::Acks;
 use crate::model::{Engine, Invariant, NodeId, Settings, defaults};
 use crate::platform;
@@ -391,6 +393,7 @@ fn context(
             plan.target
         )));
     }
+    check_responses(recorder, &cluster.brokers);
     Ok(RunContext {
         recorder: recorder.clone(),
         brokers: cluster.brokers.clone(),

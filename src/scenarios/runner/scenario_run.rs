@@ -174,7 +174,15 @@ impl ScenarioRun {
     pub async fn views(&self) -> Result<Vec<(NodeId, ClusterView)>, String> {
         let views = self.context.brokers.iter().map(async |(node, addr)| {
             let view = admin::metadata(*addr, None, self.timeout()).await;
-            let view = view.map_err(|error| format!("{node}: {error}"))?;
+            let mut view = view.map_err(|error| format!("{node}: {error}"))?;
+            // The ISR is a set, so nodes may list it in any order.
+            for partition in view
+                .topics
+                .iter_mut()
+                .flat_map(|topic| &mut topic.partitions)
+            {
+                partition.isr.sort_unstable();
+            }
             Ok::<_, String>((*node, view))
         });
         futures::future::try_join_all(views).await

@@ -9,7 +9,8 @@ use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData
 use super::attributes;
 use crate::client::ErrorCode;
 use crate::protocol::records::{
-    BatchHeader, Batches, Marker, Record, Records as BatchRecords, TimestampType, verify,
+    BatchHeader, Batches, Marker, Record, Records as BatchRecords, TimestampType,
+    TransactionResult, verify,
 };
 use crate::scenarios::history::{
     ParsedValue, Records, UnexpectedKind, UnexpectedRecord, parse_value,
@@ -103,7 +104,10 @@ impl AbortedBatches {
             .extract_if(.., |it| it.first_offset <= header.last_offset());
         self.producers.extend(begun.map(|it| it.producer_id.0));
         if header.is_control() {
-            if let Ok(Some(marker)) = Marker::parse(batch) {
+            // As in Java and librdkafka, a commit marker does not end an aborted transaction.
+            if let Ok(Some(marker)) = Marker::parse(batch)
+                && marker.result == TransactionResult::Abort
+            {
                 self.producers.remove(&marker.producer_id);
             }
             return false;
@@ -130,7 +134,7 @@ impl FetchedRecords {
             return;
         }
         self.records.push_epoch(from, header.leader_epoch);
-        if verify(batch).is_err() {
+        if verify(batch).is_err() || header.is_control() && !has_control_key(batch) {
             self.push_corrupt(from, batch);
         } else if !header.is_control() {
             self.take_records(batch, bounds, run, &header);
@@ -180,6 +184,17 @@ impl FetchedRecords {
     }
 }
 
+/// Whether a control batch has the key that consumers parse: a version that is not negative, and a type.
+fn has_control_key(batch: &Bytes) -> bool {
+    let record = BatchRecords::of(batch)
+        .ok()
+        .and_then(|records| records.into_iter().next());
+    // Compaction may leave a control batch without its record.
+    let Some(record) = record else { return true };
+    let key = record.ok().and_then(|record| record.key);
+    key.is_some_and(|key| key.len() >= 4 && key[0].cast_signed() >= 0)
+}
+
 fn fold(hash: u64, record: &Record, epoch: i32) -> u64 {
     let mut hash = mix(hash, record.offset as u64);
     hash = mix(hash, epoch as u64);
@@ -216,7 +231,7 @@ fn mix(hash: u64, word: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::records::{BatchBuilder, TransactionResult, patch};
+    use crate::protocol::records::{BatchBuilder, patch};
     use crate::scenarios::history::{ClientId, ValueHeader, ValueId, encode_value, topic_hash};
     use bytes::BytesMut;
 
@@ -285,14 +300,10 @@ mod tests {
         assert_eq!(fetched.records.unexpected[0].kind, UnexpectedKind::Corrupt);
     }
 
-    /// A producer has an aborted transaction, and then a committed one.
-    #[test]
-    fn records_of_aborted_transactions_are_skipped() {
+    /// Two transactions of a producer. The second one is committed.
+    fn transactions(first: TransactionResult) -> BytesMut {
         let mut bytes = BytesMut::new();
-        for (result, base) in [
-            (TransactionResult::Abort, 0),
-            (TransactionResult::Commit, 3),
-        ] {
+        for (result, base) in [(first, 0), (TransactionResult::Commit, 3)] {
             let records = builder(base..base + 2).producer(7, 0, 0).transactional();
             let marker = Marker {
                 producer_id: 7,
@@ -307,6 +318,12 @@ mod tests {
                 bytes.extend_from_slice(&batch);
             }
         }
+        bytes
+    }
+
+    #[test]
+    fn records_are_skipped_from_an_aborted_transaction_to_the_next_abort_marker() {
+        let bytes = transactions(TransactionResult::Abort);
         let values = |data| {
             let fetched = read(data, Bounds { from: 0, to: 9 }, RUN, 0);
             assert_eq!(fetched.next, 6);
@@ -319,8 +336,10 @@ mod tests {
         let aborted = AbortedTransaction::default()
             .with_producer_id(7.into())
             .with_first_offset(0);
-        let data = data(&bytes).with_aborted_transactions(Some(vec![aborted]));
-        assert_eq!(values(data), [3, 4]);
+        let listed = |bytes| data(bytes).with_aborted_transactions(Some(vec![aborted.clone()]));
+        assert_eq!(values(listed(&bytes)), [3, 4]);
+        let wrong_marker = transactions(TransactionResult::Commit);
+        assert!(values(listed(&wrong_marker)).is_empty());
     }
 
     #[test]
@@ -345,5 +364,24 @@ mod tests {
         let runs = fetched.records.values.iter();
         let offsets: Vec<i64> = runs.flat_map(|run| run.0..run.end()).collect();
         assert_eq!((offsets, fetched.next), (vec![11, 12, 13, 10, 11], 14));
+    }
+
+    #[test]
+    fn a_marker_with_a_key_that_consumers_cannot_parse_is_corrupt() {
+        let unexpected = |key: &[u8]| {
+            let mut marker = BatchBuilder::new()
+                .producer(7, 0, -1)
+                .transactional()
+                .control();
+            marker.push(1, Some(key), Some(&[0; 6]), &[]);
+            look(&BytesMut::from(&marker.build()[..]), 0, 1)
+                .records
+                .unexpected
+                .len()
+        };
+        assert_eq!(
+            [&[0, 0, 0, 1][..], &[0, 1], &[255, 255, 0, 1]].map(unexpected),
+            [0, 1, 1]
+        );
     }
 }

@@ -44,7 +44,7 @@ pub async fn identity_from(
     if identity.id < 0 || identity.epoch < 0 {
         return Err(ClientError::malformed(addr, "a negative producer id or epoch").into());
     }
-    if !context.recorder.is_new_producer_id(identity.id) {
+    if !context.recorder.record_producer_id(identity.id) {
         let why = format!("{addr} returned the id {} of another producer", identity.id);
         context
             .recorder

@@ -130,7 +130,7 @@ impl Member {
                 continue;
             };
             let next = self.take_part(&mut member).await;
-            self.membership = member.who().clone();
+            self.membership = member.next_membership();
             if next == NextAction::Leave && member.leave().await.is_ok() {
                 self.has_left = true;
                 return;

@@ -22,12 +22,14 @@ mod output;
 mod pace;
 mod partition_producer;
 mod processor;
+mod protocol_check;
 mod recorder;
 mod replica;
 mod route;
 mod searcher;
 mod session;
 mod spans;
+mod tasks;
 mod window;
 
 use std::net::SocketAddr;
@@ -37,7 +39,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use tokio::sync::watch;
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::JoinSet;
 
 use super::error::ScenarioError;
 use super::history::{History, LoadClient, TopicPartition, ValueHeader, ValueId, topic_hash};
@@ -53,16 +55,19 @@ use processor::{KeepOpen, Processor};
 use route::BrokerRotation;
 use session::ProcessorConfig;
 use spans::ClientSpans;
+use tasks::{join, resume_panic};
 
 pub use contents::{AbortedBatches, fetched};
 pub use identity::identity_from;
 pub use member::{committed_offsets, group_of};
 pub use metadata_observer::{Leaders, seen as metadata_seen};
 pub use new_group::NewGroup;
+pub use protocol_check::check_responses;
 pub use recorder::{HistorySink, ProgressSnapshot, Recorder};
 pub use replica::{Replica, write_probe};
 pub use route::{ATTEMPT_TIMEOUT, Brokers, SilentBrokers};
 pub use searcher::Searcher;
+pub use tasks::abort;
 
 const MEMBERS: usize = 2;
 /// Number of producers with a long timeout. Each has only one batch in flight for a partition, so
@@ -455,29 +460,6 @@ impl Workload {
         drop(tokio::time::timeout(ANSWER_WITHIN, join(&mut self.members)).await);
         abort(&mut self.members).await;
     }
-}
-
-/// Waits until all clients have ended.
-async fn join(clients: &mut JoinSet<()>) {
-    while let Some(ended) = clients.join_next().await {
-        resume_panic(ended);
-    }
-}
-
-/// A panic of a client is a bug in this program: it ends the scenario.
-fn resume_panic(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
-        && error.is_panic()
-    {
-        std::panic::resume_unwind(error.into_panic());
-    }
-}
-
-/// Aborts clients, and waits until they have ended, so that nothing more is recorded afterwards.
-/// The clients must be safe to cancel at every `.await`.
-pub async fn abort(clients: &mut JoinSet<()>) {
-    clients.abort_all();
-    join(clients).await;
 }
 
 /// Starts an observer for each node, which polls the node's metadata.

@@ -46,7 +46,7 @@ impl NewGroup {
         let member = Member::find(broker, &self.name, self.membership.clone(), timeouts).await;
         let mut member = member.map_err(|error| error.to_string())?;
         let served = self.use_coordinator(&mut member).await;
-        self.membership = member.who().clone();
+        self.membership = member.next_membership();
         let started = served.map_err(|error| format!("group {}: {error}", self.name))?;
         // If that fails, the session timeout removes the member.
         drop(member.leave().await);

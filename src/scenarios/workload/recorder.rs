@@ -94,7 +94,7 @@ impl Recorder {
     }
 
     /// Notes a producer id that a broker has returned. False if one has returned it before.
-    pub fn is_new_producer_id(&self, id: i64) -> bool {
+    pub fn record_producer_id(&self, id: i64) -> bool {
         self.state().producer_ids.insert(id)
     }
 
@@ -272,7 +272,7 @@ mod tests {
         });
         let recorder = Recorder::begin(Box::new(std::io::sink()), header).unwrap();
         assert_eq!(
-            [7, 8, 7].map(|id| recorder.is_new_producer_id(id)),
+            [7, 8, 7].map(|id| recorder.record_producer_id(id)),
             [true, true, false]
         );
         let broken = || recorder.with_history(|history| history.expectations.len());

@@ -42,7 +42,8 @@ async fn allocate(cx: &HandlerContext) -> Result<Producer, ResponseError> {
         return Err(ResponseError::CoordinatorLoadInProgress);
     }
     let id = cx.cluster.allocate_producer_id().await;
-    id.map(|id| Producer { id, epoch: 0 })
+    id.map(planted_bugs::producer_id)
+        .map(|id| Producer { id, epoch: 0 })
         .map_err(|_passing| ResponseError::CoordinatorLoadInProgress)
 }
 

@@ -130,7 +130,7 @@ fn respond(
         MetadataResponseBroker::default()
             .with_node_id(endpoint.id)
             .with_host(endpoint.host)
-            .with_port(endpoint.port)
+            .with_port(planted_bugs::reported_port(endpoint.port))
     });
     let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())

@@ -30,6 +30,7 @@ use crate::node::consumer_groups::records::OffsetValue;
 use crate::node::coordinator::{OpenTransaction, StateLog};
 use crate::node::metadata::{MetadataImage, TopicImage};
 use crate::node::now_ms;
+use crate::node::planted_bugs;
 
 /// The first version of OffsetCommit with the error `GroupIdNotFound` (KIP-848).
 const GROUP_NOT_FOUND: i16 = 9;
@@ -322,8 +323,10 @@ fn checked_stable(
 fn partition_offset(index: i32, committed: Option<&OffsetValue>) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions::default()
         .with_partition_index(index)
-        .with_committed_offset(committed.map_or(-1, |value| value.offset))
-        .with_committed_leader_epoch(committed.map_or(-1, |value| value.leader_epoch))
+        .with_committed_offset(committed.map_or(planted_bugs::no_offset(), |value| value.offset))
+        .with_committed_leader_epoch(committed.map_or(-1, |value| {
+            planted_bugs::committed_epoch(value.leader_epoch)
+        }))
         .with_metadata(Some(text(committed.map_or("", |value| &value.metadata))))
 }
 

@@ -9,6 +9,7 @@ use super::{
     RequestId, State, WriteCompletion,
 };
 use crate::node::consumer_groups::limits;
+use crate::node::planted_bugs;
 
 /// The first JoinGroup version in which a dynamic member gets its id before it joins (KIP-394).
 const KNOWN_MEMBER_VERSION: i16 = 4;
@@ -76,7 +77,8 @@ impl ConsumerGroup {
         };
         let replaced = replaced.filter(|id| self.members.contains_key(*id));
         let is_known = replaced.is_some() || self.pending.contains_key(&join.member_id);
-        if !is_known && self.members.len() + self.pending.len() >= limits::MEMBERS {
+        let size = self.members.len() + self.pending.len();
+        if !is_known && (size >= limits::MEMBERS || planted_bugs::is_group_full(size)) {
             return Err(ResponseError::GroupMaxSizeReached);
         }
         let others = self

@@ -12,6 +12,7 @@ use crate::scenarios::history::{EndReason, History, MetadataSeen, PartitionSeen,
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     repetitions(facts.history, findings);
     impossible_states(facts.history, findings);
+    invented_partitions(facts.history, findings);
     let Some(last) = last_responses(facts) else {
         return findings
             .missing_evidence(|| String::from("no node was asked for metadata after healing"));
@@ -54,6 +55,23 @@ fn impossible_states(history: &History, findings: &mut ViolationLog<'_>) {
                 format!("{node} described {name} at {at} in a state that it cannot have: {state}")
             });
         }
+    }
+}
+
+/// Reports the first response that lists a partition which no topic of that name has had.
+fn invented_partitions(history: &History, findings: &mut ViolationLog<'_>) {
+    let invented = history.metadata.iter().find_map(|response| {
+        response.topics.iter().find_map(|topic| {
+            let created = history.topics.iter().filter(|own| own.name == topic.name);
+            let count = created.map(|own| own.partitions.len() as u32).max()?;
+            let last = topic.partitions.iter().map(|seen| seen.partition).max()?;
+            (last >= count).then_some((response, &topic.name, last))
+        })
+    });
+    if let Some((MetadataSeen { node, at, .. }, topic, index)) = invented {
+        findings.broken(ViolationLocation::default(), |_| {
+            format!("{node} listed {topic}-{index} at {at}, which never existed")
+        });
     }
 }
 
@@ -445,13 +463,14 @@ mod tests {
     fn an_earlier_response_may_be_out_of_date_but_not_impossible() {
         let stale = with_earlier(|seen| seen.topics[0].partitions[0].isr.clear());
         assert_eq!(stale, InvariantResult::Passed);
-        let changes: [fn(&mut MetadataSeen); 8] = [
+        let changes: [fn(&mut MetadataSeen); 9] = [
             |seen| seen.topics[0].partitions[0].replicas.truncate(2),
             |seen| seen.topics[0].partitions[0].isr.push(NodeId(9)),
             |seen| seen.topics[0].partitions[0].isr.push(NodeId(1)),
             |seen| seen.topics[0].partitions[0].leader = Some(NodeId(9)),
             |seen| seen.topics[0].partitions[0].epoch = 5,
             |seen| seen.topics[0].partitions[1].partition = 0,
+            |seen| seen.topics[0].partitions[1].partition = 7,
             |seen| seen.topics.push(seen.topics[0].clone()),
             |seen| seen.brokers.push(NodeId(1)),
         ];

@@ -13,6 +13,8 @@ use crate::scenarios::history::{ProduceAttempt, Records, ReplicaRead, TopicParti
 
 /// The first leader that was seen in each epoch, and how it was seen.
 type Leaders = HashMap<(TopicPartition, i32), (NodeId, LeaderEvidence)>;
+/// For each offset that retention has deleted: the first node that returned it, and its epoch there.
+type ExpiredEpochs = HashMap<(TopicPartition, i64), (NodeId, i32)>;
 
 #[derive(Debug, Clone, Copy)]
 enum LeaderEvidence {
@@ -56,9 +58,10 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for copy in facts.finals.values() {
         backwards(copy, findings);
     }
+    let mut expired = ExpiredEpochs::new();
     for (node, partition, records) in all_records(facts.history) {
         if let Some(log) = logs.get(&partition) {
-            compare_epochs(node, records, log, findings);
+            compare_epochs((node, records), log, &mut expired, findings);
         }
     }
 }
@@ -96,26 +99,32 @@ fn add_leader(
     });
 }
 
-/// Reports the first record that a node returned with another epoch than it has in the final log.
-/// Consumers detect truncation by these epochs (KIP-320).
+/// Reports the first record that a node returned with another epoch than it has in the final log, or
+/// in an earlier read if it has expired. Consumers detect truncation by these epochs (KIP-320).
 fn compare_epochs(
-    node: NodeId,
-    read: &Records,
+    (node, read): (NodeId, &Records),
     log: &ReplicaRead,
+    expired: &mut ExpiredEpochs,
     findings: &mut ViolationLog<'_>,
 ) {
-    let mut offsets = read.values.iter().flat_map(|run| run.0..run.end());
-    let differs = offsets.find_map(|offset| {
-        let stored = log.records.epoch_at(offset).filter(|_| offset < log.end)?;
-        let returned = read.epoch_at(offset)?;
-        (returned != stored).then_some((offset, returned, stored))
-    });
-    if let Some((offset, returned, stored)) = differs {
+    let offsets = read.values.iter().flat_map(|run| run.0..run.end());
+    let differs = offsets
+        .filter(|offset| *offset < log.end)
+        .find_map(|offset| {
+            let returned = read.epoch_at(offset)?;
+            let (other, stored) = match log.records.epoch_at(offset) {
+                Some(stored) => (log.node, stored),
+                None => *expired
+                    .entry((log.partition, offset))
+                    .or_insert((node, returned)),
+            };
+            (returned != stored).then_some((offset, returned, other, stored))
+        });
+    if let Some((offset, returned, other, stored)) = differs {
         findings.broken(ViolationLocation::offset(log.partition, offset), |name| {
             format!(
-                "{node} returned offset {offset} of {name} with epoch {returned}, but it has epoch \
-                 {stored} in {}'s replica",
-                log.node,
+                "{node} returned offset {offset} of {name} with epoch {returned}, but {other} with \
+                 epoch {stored}"
             )
         });
     }
@@ -252,5 +261,24 @@ mod tests {
         let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 0 }));
         let history = history.event(Event::Metadata(metadata(1, 1, 1)));
         assert_eq!(result(history.copies(&[1])), InvariantResult::Passed);
+    }
+
+    #[test]
+    fn an_expired_record_has_the_same_epoch_in_each_response() {
+        let with_epochs = |epochs: [i32; 2]| {
+            let mut log = copy(1, &[1, 2]);
+            log.records.epochs = vec![LeaderEpochStart(1, 2)];
+            let mut history = HistoryBuilder::new().acked(1, 0).acked(2, 1);
+            for epoch in epochs {
+                let mut read = read(0, 50, 1, &[(0, 1)]);
+                if let ReadAnswer::Records { records, .. } = &mut read.answer {
+                    records.push_epoch(0, epoch);
+                }
+                history = history.event(Event::Read(read));
+            }
+            result(history.event(Event::Replica(log)))
+        };
+        assert_eq!(with_epochs([1, 1]), InvariantResult::Passed);
+        assert_eq!(with_epochs([1, 2]), InvariantResult::Failed);
     }
 }

@@ -35,6 +35,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             compare(facts, first, other, findings);
         }
     }
+    compare_hashes(&facts.history.replicas, findings);
 }
 
 fn behind(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
@@ -68,14 +69,27 @@ fn compare(
                 first.end, other.end
             )
         });
-    } else if first.log_start == other.log_start && first.hash != other.hash {
-        findings.broken(ViolationLocation::partition(partition), |name| {
-            format!(
-                "the replicas of {name} on {nodes} have the same values, but the hashes of all \
-                 their bytes differ: {:016x} and {:016x}",
-                first.hash, other.hash
-            )
+    }
+}
+
+/// Reports each read whose hash differs from that of an earlier read of the same records. Retention
+/// can give each replica another log start, and can make the scenario repeat a read.
+fn compare_hashes(reads: &[ReplicaRead], findings: &mut ViolationLog<'_>) {
+    for (place, read) in reads.iter().enumerate() {
+        let first = reads[..place].iter().find(|first| {
+            (first.partition, first.end) == (read.partition, read.end)
+                && first.records.values == read.records.values
+                && first.records.unexpected == read.records.unexpected
         });
+        if let Some(first) = first.filter(|first| first.hash != read.hash) {
+            findings.broken(ViolationLocation::partition(read.partition), |name| {
+                format!(
+                    "the replicas of {name} on {} and {} have the same values, but the hashes of all \
+                     their bytes differ: {:016x} and {:016x}",
+                    first.node, read.node, first.hash, read.hash
+                )
+            });
+        }
     }
 }
 
@@ -191,5 +205,23 @@ mod tests {
         assert_eq!(result(differ().cut()), InvariantResult::Unknown);
         let healed = HistoryBuilder::new().copy(1, &[1, 2]).copy(2, &[1]);
         assert_eq!(result(healed.cut()), InvariantResult::Failed);
+    }
+
+    #[test]
+    fn reads_of_the_same_records_must_have_the_same_hash() {
+        let with_hashes = |reads: [(u64, u64); 2]| {
+            let mut history = HistoryBuilder::new().copy(1, &[1, 2]);
+            for (node, hash) in reads {
+                let mut later = copy(node, &[1, 2]);
+                (later.log_start, later.hash) = (1, hash);
+                later.records.values.clear();
+                later.records.push(1, crate::scenarios::history::ValueId(2));
+                history = history.event(Event::Replica(later));
+            }
+            result(history)
+        };
+        assert_eq!(with_hashes([(2, 4), (3, 4)]), InvariantResult::Passed);
+        assert_eq!(with_hashes([(2, 4), (3, 5)]), InvariantResult::Failed);
+        assert_eq!(with_hashes([(2, 4), (2, 5)]), InvariantResult::Failed);
     }
 }

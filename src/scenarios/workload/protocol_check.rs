@@ -1,0 +1,305 @@
+//! Checks that each response fits its request.
+//!
+//! The clients of a scenario would skip an invalid response, or its extra parts, and try again. Real
+//! clients do not: Java's consumer delivers the records of a partition that is listed twice, and starts
+//! again from the beginning if OffsetFetch leaves a partition out.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Once};
+
+use kafka_protocol::messages::{
+    JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, OffsetFetchResponse, RequestKind,
+    ResponseKind,
+};
+
+use super::{Brokers, Recorder};
+use crate::client::ClientError;
+use crate::client::group::assign;
+use crate::client::profiles::{ResponseObserver, set_observer};
+
+/// The topic and index of each partition of a message, sorted. The generated types of the protocol have
+/// no common trait, so the arguments name the fields.
+macro_rules! partitions {
+    ($topics:expr, $name:ident, $partitions:ident $(, $index:ident)?) => {{
+        let topics = $topics.iter().flat_map(|topic| {
+            let partitions = topic.$partitions.iter().map(|partition| (*partition)$(.$index)?);
+            partitions.map(|index| (topic.$name.as_str(), index))
+        });
+        let mut partitions: Vec<Partition<'_>> = topics.collect();
+        partitions.sort_unstable();
+        partitions
+    }};
+}
+
+type Partition<'a> = (&'a str, i32);
+
+/// Records the first invalid response from these brokers as a failed expectation.
+pub fn check_responses(recorder: &Recorder, brokers: &Brokers) {
+    let check = Arc::new(ProtocolCheck {
+        recorder: recorder.clone(),
+        first: Once::new(),
+    });
+    for addr in brokers.values() {
+        set_observer(*addr, check.clone());
+    }
+}
+
+#[derive(Debug)]
+struct ProtocolCheck {
+    recorder: Recorder,
+    first: Once,
+}
+
+impl ResponseObserver for ProtocolCheck {
+    fn observe(
+        &self,
+        broker: SocketAddr,
+        request: &RequestKind,
+        result: Result<&ResponseKind, &ClientError>,
+    ) {
+        let error = match result.map(|response| check(request, response)) {
+            Ok(Err(why)) => ClientError::malformed(broker, why).to_string(),
+            Err(error @ ClientError::Malformed { .. }) => error.to_string(),
+            Ok(Ok(())) | Err(_) => return,
+        };
+        let record = || {
+            self.recorder
+                .record_broken("each response fits its request", error);
+        };
+        self.first.call_once(record);
+    }
+}
+
+fn check(request: &RequestKind, response: &ResponseKind) -> Result<(), String> {
+    match (request, response) {
+        // A broker that throttles a consumer leaves partitions out (KIP-219).
+        (RequestKind::Fetch(request), ResponseKind::Fetch(response)) => no_others(
+            "Fetch",
+            &partitions!(request.topics, topic, partitions, partition),
+            &partitions!(response.responses, topic, partitions, partition_index),
+        ),
+        (RequestKind::Produce(request), ResponseKind::Produce(response)) => same(
+            "Produce",
+            &partitions!(request.topic_data, name, partition_data, index),
+            &partitions!(response.responses, name, partition_responses, index),
+        ),
+        (RequestKind::OffsetCommit(request), ResponseKind::OffsetCommit(response)) => same(
+            "OffsetCommit",
+            &partitions!(request.topics, name, partitions, partition_index),
+            &partitions!(response.topics, name, partitions, partition_index),
+        ),
+        (RequestKind::TxnOffsetCommit(request), ResponseKind::TxnOffsetCommit(response)) => same(
+            "TxnOffsetCommit",
+            &partitions!(request.topics, name, partitions, partition_index),
+            &partitions!(response.topics, name, partitions, partition_index),
+        ),
+        (RequestKind::AddPartitionsToTxn(request), ResponseKind::AddPartitionsToTxn(response)) => {
+            same(
+                "AddPartitionsToTxn",
+                &partitions!(request.v3_and_below_topics, name, partitions),
+                &partitions!(
+                    response.results_by_topic_v3_and_below,
+                    name,
+                    results_by_partition,
+                    partition_index
+                ),
+            )
+        }
+        (RequestKind::OffsetFetch(request), ResponseKind::OffsetFetch(response))
+            if response.error_code == 0 =>
+        {
+            check_offsets(request, response)
+        }
+        (RequestKind::JoinGroup(request), ResponseKind::JoinGroup(response))
+            if response.error_code == 0 =>
+        {
+            check_join(request, response)
+        }
+        (_, ResponseKind::SyncGroup(response)) if response.error_code == 0 => {
+            let assigned = assign::assigned(response.assignment.clone(), "");
+            assigned
+                .map(drop)
+                .map_err(|error| format!("SyncGroup: {error}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The clients of a scenario commit no leader epoch. With an invented one, Java's consumer would wait for
+/// a leader of that epoch (KIP-320).
+fn check_offsets(
+    request: &OffsetFetchRequest,
+    response: &OffsetFetchResponse,
+) -> Result<(), String> {
+    if let Some(topics) = &request.topics {
+        same(
+            "OffsetFetch",
+            &partitions!(topics, name, partition_indexes),
+            &partitions!(response.topics, name, partitions, partition_index),
+        )?;
+    }
+    let mut offsets = response.topics.iter().flat_map(|topic| &topic.partitions);
+    match offsets.find(|offset| {
+        offset.error_code == 0 && offset.committed_offset >= 0 && offset.committed_leader_epoch >= 0
+    }) {
+        Some(offset) => Err(format!(
+            "OffsetFetch returns leader epoch {}, but none was committed",
+            offset.committed_leader_epoch
+        )),
+        None => Ok(()),
+    }
+}
+
+fn check_join(request: &JoinGroupRequest, response: &JoinGroupResponse) -> Result<(), String> {
+    for member in &response.members {
+        assign::subscribed(member.metadata.clone())
+            .map_err(|error| format!("JoinGroup: {error}"))?;
+    }
+    let chosen = response.protocol_name.as_deref().unwrap_or_default();
+    if request
+        .protocols
+        .iter()
+        .any(|offered| offered.name.as_str() == chosen)
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "JoinGroup selects the protocol {chosen:?}, which the member did not offer"
+    ))
+}
+
+fn same(api: &str, asked: &[Partition<'_>], listed: &[Partition<'_>]) -> Result<(), String> {
+    no_others(api, asked, listed)?;
+    match asked.iter().find(|partition| !listed.contains(partition)) {
+        Some((topic, index)) => Err(format!("{api} lacks {topic}-{index}")),
+        None => Ok(()),
+    }
+}
+
+fn no_others(api: &str, asked: &[Partition<'_>], listed: &[Partition<'_>]) -> Result<(), String> {
+    if let Some((topic, index)) = listed.iter().find(|partition| !asked.contains(partition)) {
+        return Err(format!(
+            "{api} lists {topic}-{index}, which was not requested"
+        ));
+    }
+    match listed.windows(2).find(|pair| pair[0] == pair[1]) {
+        Some([(topic, index), _]) => Err(format!("{api} lists {topic}-{index} twice")),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::FetchResponse;
+    use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+    use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+    use kafka_protocol::messages::{OffsetCommitResponse, ProduceResponse};
+    use kafka_protocol::protocol::StrBytes;
+
+    use super::*;
+    use crate::client::admin::topic_name;
+    use crate::client::consumer::{FetchOptions, Position, fetch_request};
+    use crate::client::group::{Membership, offsets};
+    use crate::client::producer::{Acks, produce_request};
+
+    const SOON: std::time::Duration = std::time::Duration::from_secs(1);
+
+    fn error(request: impl Into<RequestKind>, response: impl Into<ResponseKind>) -> Option<String> {
+        check(&request.into(), &response.into()).err()
+    }
+
+    #[test]
+    fn a_fetch_response_may_lack_a_partition_but_not_add_one() {
+        let fetched = |topic, indexes: &[i32]| {
+            let options = FetchOptions {
+                bytes: 1,
+                wait: SOON,
+                most: 1,
+            };
+            let request = fetch_request(
+                "t",
+                &[Position {
+                    partition: 0,
+                    offset: 0,
+                }],
+                options,
+            );
+            let partitions = indexes
+                .iter()
+                .map(|index| PartitionData::default().with_partition_index(*index));
+            let topic = FetchableTopicResponse::default()
+                .with_topic(topic_name(topic))
+                .with_partitions(partitions.collect());
+            error(
+                request,
+                FetchResponse::default().with_responses(vec![topic]),
+            )
+        };
+        assert_eq!((fetched("t", &[0]), fetched("t", &[])), (None, None));
+        assert_eq!(fetched("t", &[0, 0]).unwrap(), "Fetch lists t-0 twice");
+        assert!(
+            fetched("t", &[0, 1])
+                .unwrap()
+                .contains("t-1, which was not")
+        );
+        assert!(fetched("u", &[0]).unwrap().contains("u-0, which was not"));
+    }
+
+    #[test]
+    fn other_responses_must_list_each_partition_unless_the_whole_request_fails() {
+        let produce = produce_request("t", [(0, bytes::Bytes::new())], Acks::All, SOON);
+        assert_eq!(
+            error(produce, ProduceResponse::default()).unwrap(),
+            "Produce lacks t-0"
+        );
+        let commit = offsets::commit("g", &Membership::default(), "t", &[(1, 5)].into());
+        assert_eq!(
+            error(commit, OffsetCommitResponse::default()).unwrap(),
+            "OffsetCommit lacks t-1"
+        );
+        let fetched = |code| {
+            error(
+                offsets::question("g", "t", &[2]),
+                OffsetFetchResponse::default().with_error_code(code),
+            )
+        };
+        assert_eq!(fetched(0).unwrap(), "OffsetFetch lacks t-2");
+        assert_eq!(fetched(16), None);
+    }
+
+    #[test]
+    fn a_group_gets_a_protocol_that_the_member_has_offered() {
+        let joined = |chosen| {
+            let offered =
+                JoinGroupRequestProtocol::default().with_name(StrBytes::from_static_str("range"));
+            error(
+                JoinGroupRequest::default().with_protocols(vec![offered]),
+                JoinGroupResponse::default()
+                    .with_protocol_name(Some(StrBytes::from_static_str(chosen))),
+            )
+        };
+        assert_eq!(joined("range"), None);
+        assert!(joined("sticky").is_some());
+    }
+
+    #[test]
+    fn an_assignment_and_a_subscription_must_be_decodable() {
+        use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
+        use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
+        let synced = |bytes| {
+            error(
+                SyncGroupRequest::default(),
+                SyncGroupResponse::default().with_assignment(bytes::Bytes::from_static(bytes)),
+            )
+        };
+        assert_eq!(synced(b""), None);
+        assert!(synced(b"\0\x01\x7f\xff").is_some());
+        let joined =
+            JoinGroupResponse::default().with_members(vec![JoinGroupResponseMember::default()]);
+        assert!(
+            error(JoinGroupRequest::default(), joined)
+                .unwrap()
+                .contains("a subscription")
+        );
+    }
+}

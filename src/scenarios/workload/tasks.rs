@@ -1,0 +1,26 @@
+//! Ends the tasks of clients.
+
+use tokio::task::{JoinError, JoinSet};
+
+/// Waits until all clients have ended.
+pub async fn join(clients: &mut JoinSet<()>) {
+    while let Some(ended) = clients.join_next().await {
+        resume_panic(ended);
+    }
+}
+
+/// A panic of a client is a bug in this program: it ends the scenario.
+pub fn resume_panic(ended: Result<(), JoinError>) {
+    if let Err(error) = ended
+        && error.is_panic()
+    {
+        std::panic::resume_unwind(error.into_panic());
+    }
+}
+
+/// Aborts clients, and waits until they have ended, so that nothing more is recorded afterwards.
+/// The clients must be safe to cancel at every `.await`.
+pub async fn abort(clients: &mut JoinSet<()>) {
+    clients.abort_all();
+    join(clients).await;
+}

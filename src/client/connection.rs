@@ -8,7 +8,7 @@
 //! connection, and every pending request then fails with that error. The connection never retries
 //! and never reconnects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -64,6 +64,8 @@ pub struct Connection {
     correlation: AtomicI32,
     /// By API key: the highest version that the broker supports. Without an entry, any may be tried.
     highest: BTreeMap<i16, i16>,
+    /// The API keys in the broker's ApiVersions response.
+    offered: BTreeSet<i16>,
     observer: Option<Arc<dyn ResponseObserver>>,
     end: CloseReason,
     _task: JoinSet<()>,
@@ -94,6 +96,7 @@ impl Connection {
                 .entry(offered.api_key)
                 .or_insert(i16::MAX);
             *highest = offered.max_version.min(*highest);
+            connection.offered.insert(offered.api_key);
         }
         if let Some(is_expected) = profile.identity {
             let request = MetadataRequest::default().with_topics(Some(Vec::new()));
@@ -132,6 +135,7 @@ impl Connection {
             queue,
             correlation: AtomicI32::new(0),
             highest: BTreeMap::new(),
+            offered: BTreeSet::new(),
             observer: None,
             end,
             _task: task,
@@ -184,6 +188,11 @@ impl Connection {
     }
 
     fn prepare<R: Api>(&self, request: R) -> Result<(Outgoing, PendingResponse<R>), ClientError> {
+        // Commands try such a request anyway. A scenario must not, because real clients do not send it.
+        if self.observer.is_some() && !self.offered.contains(&(R::KEY as i16)) {
+            let why = format!("ApiVersions does not list {:?}", R::KEY);
+            return Err(ClientError::malformed(self.addr, why));
+        }
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
         let highest = self.highest.get(&(R::KEY as i16)).copied();
         let (version, mut request) = (request.version(highest.unwrap_or(i16::MAX)), request.into());

@@ -52,6 +52,8 @@ pub enum Bug {
     OffsetHasFutureEpoch,
     /// A group with two members takes no third one.
     GroupTakesNoNewMember,
+    /// While a node is down, Metadata lists no broker.
+    BrokersVanish,
     /// A restarted node lists every broker with the next higher port.
     WrongPortAfterRestart,
     /// Consumers receive records that are not committed.

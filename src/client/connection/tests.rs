@@ -237,3 +237,20 @@ async fn an_old_broker_is_asked_for_offsets_without_the_flag_for_stable_ones() {
     let _pending = client.send(fetch.with_require_stable(true)).await.unwrap();
     assert_eq!(request(&mut broker).await.1, 6);
 }
+
+#[derive(Debug)]
+struct NoObservation;
+
+impl ResponseObserver for NoObservation {
+    fn observe(&self, _: SocketAddr, _: &RequestKind, _: Result<&ResponseKind, &ClientError>) {}
+}
+
+#[tokio::test]
+async fn an_observed_connection_sends_only_the_apis_that_the_broker_offers() {
+    let (mut client, _broker) = pair().await;
+    client.observer = Some(Arc::new(NoObservation));
+    let refused = client.try_send(DeleteTopicsRequest::default()).unwrap_err();
+    assert!(refused.to_string().ends_with("does not list DeleteTopics"));
+    client.offered.insert(ApiKey::DeleteTopics as i16);
+    assert!(client.try_send(DeleteTopicsRequest::default()).is_ok());
+}

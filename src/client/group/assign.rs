@@ -39,7 +39,9 @@ pub fn subscribed(mut bytes: Bytes) -> Result<Vec<String>, MalformedMessage> {
     let torn = MalformedMessage("a subscription");
     bytes.try_get_i16().map_err(|_| torn)?;
     let count = bytes.try_get_i32().map_err(|_| torn)?;
-    (0..count).map(|_| text(&mut bytes, torn)).collect()
+    let topics = (0..count).map(|_| text(&mut bytes, torn));
+    let topics = topics.collect::<Result<_, _>>()?;
+    check_user_data(bytes, torn).map(|()| topics)
 }
 
 /// The assignment that the group leader sends to a member.
@@ -76,7 +78,14 @@ pub fn assigned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMess
             }
         }
     }
-    Ok(ours)
+    check_user_data(bytes, torn).map(|()| ours)
+}
+
+/// This client does not use the field, but Java and librdkafka reject a message without it.
+fn check_user_data(mut bytes: Bytes, torn: MalformedMessage) -> Result<(), MalformedMessage> {
+    let length = bytes.try_get_i32().map_err(|_| torn)?;
+    let is_complete = usize::try_from(length).unwrap_or(0) <= bytes.remaining();
+    is_complete.then_some(()).ok_or(torn)
 }
 
 /// Assigns each topic's partitions in ranges, as Kafka's `RangeAssignor` does. If the partitions
@@ -180,5 +189,13 @@ mod tests {
         assert_eq!(assigned(lying, "t"), Err(MalformedMessage("an assignment")));
         let long = Bytes::from_static(b"\0\0\0\0\0\x01\xff\xffx");
         assert_eq!(subscribed(long), Err(MalformedMessage("a subscription")));
+    }
+
+    #[test]
+    fn a_message_that_is_cut_anywhere_is_malformed() {
+        let assignment = assignment(&MemberAssignment::from([("t".to_owned(), vec![0])]));
+        assert!((1..assignment.len()).all(|end| assigned(assignment.slice(..end), "t").is_err()));
+        let subscription = subscription("t");
+        assert!((0..subscription.len()).all(|end| subscribed(subscription.slice(..end)).is_err()));
     }
 }

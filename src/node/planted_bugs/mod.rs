@@ -233,6 +233,11 @@ pub fn is_group_full(members: usize) -> bool {
     planted(Bug::GroupTakesNoNewMember) && members >= 2
 }
 
+/// Bug `brokers-vanish`: whether a metadata response lists no broker, if `live` nodes are not down.
+pub fn hides_brokers(spec: &NodeSpec, live: usize) -> bool {
+    planted(Bug::BrokersVanish) && live <= spec.peers.len()
+}
+
 /// Bug `wrong-port-after-restart`: the port of a broker in a metadata response.
 pub fn reported_port(port: i32) -> i32 {
     port + i32::from(planted(Bug::WrongPortAfterRestart) && is_restarted())

@@ -67,12 +67,23 @@ impl MetadataObserver {
         for (number, name) in (0..).zip(names) {
             let topic = view.topic(&name).into_iter();
             for partition in topic.flat_map(|topic| &topic.partitions) {
-                if let Some(leader) = partition.leader {
+                if let Some(leader) = partition
+                    .leader
+                    .filter(|node| self.has_address(view, *node))
+                {
                     let place = TopicPartition(number, partition.index);
                     self.context.leaders.note(place, partition.epoch, leader);
                 }
             }
         }
+    }
+
+    /// Whether a response lists a node with its port. A real client cannot reach the node otherwise, so the
+    /// clients of a scenario must not learn from that response that the node leads.
+    fn has_address(&self, view: &ClusterView, node: NodeId) -> bool {
+        let port = self.context.brokers.get(&node).map(SocketAddr::port);
+        let mut brokers = view.brokers.iter();
+        brokers.any(|broker| broker.id == node && Some(broker.port) == port)
     }
 }
 

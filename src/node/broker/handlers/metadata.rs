@@ -126,7 +126,11 @@ fn respond(
         version,
         operations: topic_operations(request.include_topic_authorized_operations),
     };
-    let brokers = view.brokers().into_iter().map(|endpoint| {
+    let mut brokers = view.brokers();
+    if planted_bugs::hides_brokers(view.spec, brokers.len()) {
+        brokers.clear();
+    }
+    let brokers = brokers.into_iter().map(|endpoint| {
         MetadataResponseBroker::default()
             .with_node_id(endpoint.id)
             .with_host(endpoint.host)

@@ -26,7 +26,7 @@ pub enum SpawnError {
         node: NodeId,
         source: DirectoryError,
     },
-    /// A reserved port can be taken while its node is down.
+    /// Another engine's reserved port can be taken while its node is down.
     #[error("cannot start {node}, because another process listens on its port {port}")]
     PortTaken { node: NodeId, port: u16 },
     /// The relay for clients cannot listen.
@@ -54,9 +54,9 @@ impl Supervisor {
 
     /// Starts a node that has no process.
     pub fn start(&mut self, node: NodeId) -> Result<(), SpawnError> {
-        // The other process would answer in place of the node.
+        // Until the new process fails to bind the port, the other one would pass for it.
         let port = self.spec.ports.of(node).kafka;
-        if probe::is_listening(port) {
+        if !self.spec.engine.is_own() && probe::is_listening(port) {
             return Err(SpawnError::PortTaken { node, port });
         }
         self.write_spec(node)?;

@@ -25,6 +25,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// Timeout of the requests for the command `status`, in case a node hangs.
 const STATUS_WITHIN: Duration = Duration::from_millis(500);
+/// The time in which the kernel refuses a connection to a closed port, also on a busy machine.
+const REFUSED_WITHIN: Duration = Duration::from_millis(250);
 
 /// Sends Metadata requests to a node until it lists `required` brokers.
 pub async fn brokers(
@@ -141,7 +143,7 @@ pub fn loopback(port: u16) -> SocketAddr {
 
 /// Whether a process listens on a loopback port. The kernel answers at once, unless the backlog is full.
 pub fn is_listening(port: u16) -> bool {
-    match std::net::TcpStream::connect_timeout(&loopback(port), Duration::from_millis(10)) {
+    match std::net::TcpStream::connect_timeout(&loopback(port), REFUSED_WITHIN) {
         Ok(_connection) => true,
         Err(error) => error.kind() == std::io::ErrorKind::TimedOut,
     }

@@ -372,9 +372,16 @@ fn differs_in_retention(change: &Difference<'_>) -> bool {
     match (change.before, change.after) {
         (Event::Replica(before), Event::Replica(after)) => {
             let kept = minimum.may_expire(after.goal);
+            // The log start may have moved during a read, which could have begun there as well.
+            let first = pairs(&after.records).next().map_or(after.end, |(at, _)| at);
+            let begins_later = first <= after.log_start
+                && pairs(&before.records).any(|(at, _)| at < first)
+                && pairs(&before.records)
+                    .filter(|(at, _)| *at >= first)
+                    .eq(pairs(&after.records));
             after.log_start <= kept
                 && after.hash == before.hash
-                && same_records(&before.records, &after.records)
+                && (begins_later || same_records(&before.records, &after.records))
         }
         _ => false,
     }

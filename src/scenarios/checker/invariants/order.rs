@@ -26,6 +26,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     readers(facts, findings);
     committed_readers(facts, findings);
     final_readers(facts.history, findings);
+    repeated_reads(facts, findings);
     real_time(facts, findings);
 }
 
@@ -161,6 +162,27 @@ fn final_readers(history: &History, findings: &mut ViolationLog<'_>) {
             next: 0,
         };
         reader.follow(records, findings);
+    }
+}
+
+/// Reports each read of a replica that skips a record, and that a later read has replaced.
+fn repeated_reads(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+    for read in &facts.history.replicas {
+        let last = facts.finals.get(&(read.partition, read.node));
+        if last.is_none_or(|last| std::ptr::eq(*last, read)) {
+            continue;
+        }
+        let first = ranges(&read.records).into_iter().next();
+        let mut reader = Reader {
+            name: format!("a reader of {}'s replica", read.node),
+            partition: read.partition,
+            log: facts.offsets[facts.number(read.partition)].present(),
+            next: first
+                .map_or(read.end, |first| first.start)
+                .min(read.log_start),
+        };
+        reader.follow(&read.records, findings);
+        reader.continue_at(read.end.max(reader.next), findings);
     }
 }
 
@@ -398,5 +420,23 @@ mod tests {
         let history = HistoryBuilder::new().send(idempotent(1, 10, duplicate));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 0 }));
         assert_eq!(result(history.copies(&[2, 1])), InvariantResult::Failed);
+    }
+
+    #[test]
+    fn a_repeated_read_of_a_replica_skips_no_record() {
+        let without = |dropped| {
+            let mut read = copy(1, &[1, 2, 3]);
+            read.records.values.clear();
+            for offset in (0..3).filter(|offset| Some(*offset) != dropped) {
+                read.records.push(offset, ValueId(offset as u64 + 1));
+            }
+            let history = HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 2);
+            result(history.event(Event::Replica(read)).copies(&[1, 2, 3]))
+        };
+        assert_eq!(without(None), InvariantResult::Passed);
+        assert_eq!(
+            [Some(0), Some(1), Some(2)].map(without),
+            [InvariantResult::Failed; 3]
+        );
     }
 }

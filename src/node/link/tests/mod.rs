@@ -22,9 +22,10 @@ use crate::model::{ClusterId, NodePorts, Peer, Settings, TopicId};
 /// The timeout of every wait.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A port as the launcher reserves it: bound with SO_REUSEPORT, never listening.
+/// A port as the launcher reserves it: bound with SO_REUSEPORT, never listening. On a system
+/// without such reservations, the port is only chosen.
 struct Reservation {
-    _socket: Socket,
+    _socket: Option<Socket>,
     port: u16,
 }
 
@@ -36,7 +37,7 @@ impl Reservation {
         socket.bind(&any.into()).unwrap();
         let port = socket.local_addr().unwrap().as_socket().unwrap().port();
         Self {
-            _socket: socket,
+            _socket: crate::platform::HOLDS_PORTS.then_some(socket),
             port,
         }
     }

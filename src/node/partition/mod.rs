@@ -453,4 +453,4 @@ async fn enqueue(
 }
 
 #[cfg(test)]
-mod tests;
+pub mod tests;

@@ -64,15 +64,15 @@ fn spec(directory: &Path) -> NodeSpec {
 }
 
 /// A node that hosts one partition, and leads it.
-struct SingleReplica {
-    partition: Arc<Partition>,
+pub struct SingleReplica {
+    pub partition: Arc<Partition>,
     storage: Storage,
     links: Links,
     _ticks: watch::Sender<u64>,
 }
 
 impl SingleReplica {
-    async fn start(directory: &Path) -> Self {
+    pub async fn start(directory: &Path) -> Self {
         let spec = spec(directory);
         let (storage, _) = Storage::open(directory, OPTIONS).unwrap();
         let links = Links::start(&spec, BootId(1), Arc::new(NoPeers))
@@ -215,7 +215,7 @@ async fn start_partition(storage: &Storage, context: NodeContext) -> Arc<Partiti
     partition
 }
 
-fn directory() -> tempfile::TempDir {
+pub fn directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 

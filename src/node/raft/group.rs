@@ -85,6 +85,8 @@ pub struct RaftGroup {
     /// The last candidate that this node has voted for, the candidate's boot id, and the time of
     /// the vote.
     last_vote: Mutex<Option<(NodeId, BootId, Instant)>>,
+    /// Counts the vote requests that openraft has not answered yet.
+    pending_votes: TaskTracker,
     /// Held while a snapshot is installed.
     installing: tokio::sync::Mutex<()>,
 }
@@ -170,6 +172,7 @@ impl RaftGroup {
             open: AsyncRwLock::new(AcceptsCalls::Yes),
             links: deps.links.clone(),
             last_vote: Mutex::default(),
+            pending_votes: TaskTracker::new(),
             installing: tokio::sync::Mutex::default(),
         }))
     }

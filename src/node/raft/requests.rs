@@ -12,7 +12,7 @@ use super::codec;
 use super::group::{CallGuard, RaftGroup, RecoveryState};
 use super::groups::RaftGroups;
 use super::types::{self, Entry, EntryData, Snapshot, TypeConfig, Vote};
-use crate::model::{GroupId, NodeId};
+use crate::model::GroupId;
 use crate::node::link::PeerMethod;
 use crate::node::storage::{CompactionPlan, SpaceLevel, decode_log_start};
 
@@ -67,15 +67,11 @@ async fn handle(
         PeerMethod::Vote => {
             let request: VoteRequest<TypeConfig> = codec::decode(payload)?;
             let last = request.last_log_id.as_ref().map(types::position);
-            let candidate = request.vote.leader_id;
-            let response = if group.may_vote_for(candidate.term, last) {
-                raft.vote(request).await?
+            let response = if group.may_vote_for(request.vote.leader_id.term, last) {
+                group.vote(request).await?
             } else {
                 vote_denied(group, &request.vote)
             };
-            if response.vote_granted {
-                group.record_vote(NodeId(candidate.voted_for));
-            }
             Ok(codec::encode(&response))
         }
         PeerMethod::Transfer => {

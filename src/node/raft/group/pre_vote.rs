@@ -13,11 +13,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use openraft::errors::RaftError;
+use openraft::raft::{VoteRequest, VoteResponse};
 
 use super::RaftGroup;
 use crate::model::{BootId, NodeId};
 use crate::node::link::{Channel, PeerMethod};
 use crate::node::raft::codec;
+use crate::node::raft::types::TypeConfig;
 use crate::node::storage::LogPosition;
 
 /// How long a new leader has to commit an entry of its term. This takes milliseconds unless a disk
@@ -68,7 +71,24 @@ impl RaftGroup {
         true
     }
 
-    pub fn record_vote(&self, candidate: NodeId) {
+    /// Passes a vote request to openraft, which syncs a vote before it responds.
+    ///
+    /// Until then this node supports no campaign. Its own would wait behind the vote, begin in the
+    /// next term, and depose the leader that it has just voted for.
+    pub async fn vote(
+        &self,
+        request: VoteRequest<TypeConfig>,
+    ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
+        let candidate = NodeId(request.vote.leader_id.voted_for);
+        let _pending = self.pending_votes.token();
+        let response = self.raft.vote(request).await?;
+        if response.vote_granted {
+            self.record_vote(candidate);
+        }
+        Ok(response)
+    }
+
+    fn record_vote(&self, candidate: NodeId) {
         let boot = self.boot_of(candidate);
         let vote = boot.map(|boot| (candidate, boot, Instant::now()));
         *self.last_vote.lock().expect("no holder panics") = vote;
@@ -90,14 +110,72 @@ impl RaftGroup {
         ))
     }
 
-    /// Whether this voter supports a campaign of `candidate`. It does not if it leads the group, or
-    /// if it has just voted for another candidate that is still up and may have won.
+    /// Whether this voter supports a campaign of `candidate`. It does not if it leads the group, if
+    /// it is voting, or if it has just voted for another candidate that is still up and may have won.
     fn supports(&self, candidate: NodeId) -> bool {
+        if !self.pending_votes.is_empty() {
+            return false;
+        }
         let last_vote = *self.last_vote.lock().expect("no holder panics");
         let may_have_won = last_vote.is_some_and(|(other, boot, at)| {
             let in_time = at.elapsed() < FIRST_COMMIT_TIMEOUT;
             other != candidate && in_time && self.boot_of(other) == Some(boot)
         });
         !self.status().leads && !may_have_won
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use super::*;
+    use crate::node::partition::tests::{SingleReplica, directory};
+    use crate::node::raft::types::{self, Vote};
+
+    fn vote_request(group: &RaftGroup, term: u64) -> VoteRequest<TypeConfig> {
+        VoteRequest {
+            vote: Vote::new(term, 2),
+            last_log_id: group.log().state().last.map(types::log_id),
+            leadership_transfer: true,
+        }
+    }
+
+    /// Makes the leader a follower, by a vote for a node that is down.
+    async fn depose(group: &RaftGroup) {
+        let response = group.vote(vote_request(group, 5)).await.unwrap();
+        assert!(response.vote_granted);
+        let mut status = group.watch_status();
+        status.wait_for(|status| !status.leads).await.unwrap();
+    }
+
+    fn supports_log(group: &RaftGroup, end: Option<LogPosition>) -> bool {
+        let response = group.handle_pre_vote(codec::encode(&(3_u64, end)));
+        codec::decode(response.unwrap()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_voter_supports_no_campaign_while_it_syncs_a_vote() {
+        let directory = directory();
+        let node = SingleReplica::start(directory.path()).await;
+        let group = node.partition.raft();
+        depose(group).await;
+        let mut vote = pin!(group.vote(vote_request(group, 6)));
+        assert!(futures::poll!(&mut vote).is_pending());
+        assert!(!group.supports(group.me()));
+        vote.await.unwrap();
+        assert!(group.supports(group.me()));
+    }
+
+    #[tokio::test]
+    async fn only_a_follower_supports_a_candidate_and_only_one_whose_log_is_up_to_date() {
+        let directory = directory();
+        let node = SingleReplica::start(directory.path()).await;
+        let group = node.partition.raft();
+        let end = group.log().state().last;
+        assert!(!supports_log(group, end));
+        depose(group).await;
+        assert!(supports_log(group, end));
+        assert!(!supports_log(group, None));
     }
 }

@@ -124,5 +124,6 @@ fn leader_change(history: &History) -> Option<String> {
             false
         })
     });
-    (!changed).then(|| String::from("no partition changed its leader after the fault"))
+    let reason = "no partition changed its leader and its leader epoch after the fault";
+    (!changed).then(|| String::from(reason))
 }

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::environment;
 use crate::ports::{LeaseError, PortTaken};
 use crate::supervisor::{
     ClusterName, ControlError, ControlErrorCode, DirectoryError, PortConflict, Problem, StartError,
@@ -17,7 +18,7 @@ const PORTS: &str = "chronik-dev ports shows which process uses which port";
 /// A chronik-dev command for this cluster, as a user would type it.
 pub fn command(cluster: &str, words: &str) -> String {
     match cluster {
-        "dev" => format!("chronik-dev {words}"),
+        "dev" if environment::default_cluster() == "dev" => format!("chronik-dev {words}"),
         name => format!("chronik-dev {words} --cluster {name}"),
     }
 }
@@ -71,7 +72,12 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             "chronik-dev net --help shows examples; {} shows the nodes",
             command("status")
         )],
-        Problem::TooManyFaults => vec![format!("{} ends all faults", command("net heal"))],
+        Problem::MissingProgram => vec![format!(
+            "{}, then {}, starts the cluster with this program",
+            command("down"),
+            command("up -d")
+        )],
+        Problem::TooManyFaults | Problem::IsolatedNode => vec![format!("{} ends all faults", command("net heal"))],
         Problem::NoClientLinks => vec![format!(
             "{}, then {}",
             command("down"),
@@ -155,17 +161,15 @@ impl StartError {
 }
 
 fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
-    let wipe = command(cluster, "down --wipe");
+    // The hint may be typed in a shell with another `CHRONIK_CLUSTER`.
+    let wipe = format!("chronik-dev down --wipe --cluster {cluster}");
     match error {
         DirectoryError::NotOurs(_) => {
             vec!["choose a directory that is empty or does not exist".into()]
         }
         DirectoryError::Elsewhere(path) => vec![
             format!("leave out --data-dir, or set it to {}", path.display()),
-            format!(
-                "or delete the cluster in that directory: {}",
-                command(cluster, "down --wipe")
-            ),
+            format!("or delete the cluster in that directory: {wipe}"),
         ],
         DirectoryError::Damaged { .. } => {
             vec![format!(

@@ -2,14 +2,17 @@
 
 use std::path::PathBuf;
 
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use serde_json::json;
 
 use super::cluster::{ClusterNameArgs, clusters, user_dirs};
+use super::environment;
 use super::outcome::{CommandResult, Failure, Outcome};
 use super::printer::Printer;
 use super::runtime::block_on;
 use crate::supervisor::{
-    self, ClusterHandle, ClusterName, ControlError, ControlErrorCode, locate, register,
+    self, ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, locate, register,
 };
 
 #[derive(Debug, clap::Args)]
@@ -28,7 +31,7 @@ Example:
 pub struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
-    /// Stop all running clusters of this user
+    /// Act on all clusters of this user, with --wipe on the stopped ones too
     #[arg(long)]
     all: bool,
     /// Also remove the data
@@ -37,6 +40,18 @@ pub struct Args {
     /// Act only on a cluster that is stored in this directory
     #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
+}
+
+/// Rejects `down --all` with `--cluster`. clap's `conflicts_with` would reject `CHRONIK_CLUSTER`, too.
+pub fn check_conflict(matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+    let Some(down) = matches.subcommand_matches("down") else {
+        return Ok(());
+    };
+    if down.get_flag("all") && down.value_source("cluster") == Some(ValueSource::CommandLine) {
+        let message = "the argument '--all' cannot be used with '--cluster <NAME>'\n";
+        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+    }
+    Ok(())
 }
 
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
@@ -90,6 +105,13 @@ fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
 
 async fn down(printer: &Printer, args: &Args, name: &ClusterName) -> Result<(), ControlError> {
     let ephemeral = locate(&user_dirs(), name).is_ok_and(|spec| spec.ephemeral);
+    if environment::is_cluster_of_run(name)
+        && let Some(dir) = find(&user_dirs(), name)
+        && let Err(error) = dir.keep_logs()
+    {
+        // The command of `run` may still fail. If it does not, `run` removes the logs.
+        printer.warn(format!("cannot keep the nodes' logs: {error}"));
+    }
     let stopped = match ClusterHandle::connect(&user_dirs(), name).await {
         Ok(handle) => handle.down().await,
         Err(error) => Err(error),

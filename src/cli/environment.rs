@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use nix::unistd::{AccessFlags, access};
 
 use super::render::ColorChoice;
-use crate::supervisor::{UserDirs, ensure_private};
+use crate::supervisor::{ClusterName, UserDirs, ensure_private};
+
+/// The variable in which `run` passes the name of its cluster to its command.
+pub const RUN_CLUSTER: &str = "CHRONIK_RUN_CLUSTER";
 
 /// The user's preference for colour; see <https://no-color.org> and
 /// <https://bixense.com/clicolors>.
@@ -58,6 +61,16 @@ fn can_hold_clusters(data_home: &Path) -> bool {
         std::fs::read_dir(own.join("clusters")).is_ok_and(|mut all| all.next().is_some());
     has_clusters
         || std::fs::create_dir_all(place).is_ok() && access(place, AccessFlags::W_OK).is_ok()
+}
+
+/// The cluster of a command without `--cluster`.
+pub fn default_cluster() -> String {
+    set("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
+}
+
+/// Whether this process descends from the `run` command that has created this cluster.
+pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
+    set(RUN_CLUSTER).is_some_and(|name| name == cluster.as_str())
 }
 
 /// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`.

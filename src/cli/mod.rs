@@ -74,6 +74,7 @@ fn execute() -> u8 {
     }
     let matches = environment::without_empty_variables(Arguments::command()).try_get_matches();
     let parsed = matches.and_then(|matches| {
+        down::check_conflict(&matches)?;
         let name = matches.subcommand_name().unwrap_or_default().to_owned();
         Ok((Arguments::from_arg_matches(&matches)?, name))
     });

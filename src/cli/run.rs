@@ -19,14 +19,14 @@ use super::printer::{Format, Printer};
 use super::render::progress::describe;
 use super::runtime::block_on;
 use super::verdict::{self, VerdictArgs};
-use super::{env, up};
+use super::{env, environment, up};
 use crate::model::{ClusterSpec, Engine, defaults};
 use crate::ports::PlanPolicy;
 use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
 use crate::scenarios::report::Conclusion;
 use crate::supervisor::{
-    ClusterEvent, ClusterHandle, ClusterName, LaunchRequest, ProcessGroup, StdoutTarget,
-    SupervisorProcess, UserCommand, find, has_terminal, sweep,
+    ClusterDir, ClusterEvent, ClusterHandle, ClusterName, LaunchRequest, ProcessGroup,
+    StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, sweep,
 };
 
 /// Success, SIGINT and SIGTERM. The signals are the usual ways to end a service.
@@ -81,9 +81,13 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         let cluster = Cluster {
             name: request.cluster,
         };
+        let dir = find(&user_dirs(), &cluster.name);
         let outcome = within_cluster(printer, args, &cluster, &mut launched).await;
-        if has_failed(&outcome) {
-            keep_logs(printer, &cluster);
+        match dir {
+            Some(dir) if has_failed(&outcome) => keep_logs(printer, &dir),
+            // The command has called `down`, which kept the logs. They do no harm if this fails.
+            Some(dir) if !dir.is_ours() => drop(std::fs::remove_dir_all(dir.path())),
+            _ => {}
         }
         launched.stop().await?;
         let mut outcome = outcome?;
@@ -103,10 +107,7 @@ fn has_failed(result: &CommandResult) -> bool {
 }
 
 /// Makes the nodes' logs outlast the cluster. Says where they are, and whether the disk is full.
-fn keep_logs(printer: &Printer, cluster: &Cluster) {
-    let Some(dir) = find(&user_dirs(), &cluster.name) else {
-        return;
-    };
+fn keep_logs(printer: &Printer, dir: &ClusterDir) {
     if let Err(full) = dir.check_space(defaults::LOW_DISK_SPACE) {
         printer.warn(format!("{full}; TMPDIR chooses another directory"));
     }
@@ -324,7 +325,9 @@ impl Application<'_> {
         } else {
             ProcessGroup::Ours
         };
-        UserCommand::spawn(words, &env::variables(&self.spec), stdout, group)
+        let mut variables = env::variables(&self.spec);
+        variables.push((environment::RUN_CLUSTER, self.spec.name.clone()));
+        UserCommand::spawn(words, &variables, stdout, group)
             .await
             .map_err(failed)
     }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::client_options::ClientArgs;
 use super::cluster::{ClusterNameArgs, user_dirs};
 use super::cluster_options::ClusterOptions;
+use super::environment;
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
 use super::printer::{Format, Printer};
 use super::render;
@@ -131,6 +132,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         // The cluster was stopping: wait until it has stopped, then start it again.
         block_on(until_gone(&request))?;
     }
+    if environment::is_cluster_of_run(&request.cluster) {
+        return Err(ended_cluster_of_run(&request));
+    }
     if args.ui {
         return block_on(async {
             let launched = start(&request).await?;
@@ -142,6 +146,16 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     } else {
         foreground(printer, args, &request)
     }
+}
+
+/// A new cluster of this name would be empty, have other ports, and outlive `run`.
+fn ended_cluster_of_run(request: &LaunchRequest) -> Failure {
+    let message = format!(
+        "cluster {} belongs to `run`, and was removed when it stopped",
+        request.cluster
+    );
+    Failure::new(Exit::Precondition, "PRECONDITION", message)
+        .hint("to restart the cluster of `run`, use `stop all` and `start all` in place of `down` and `up`")
 }
 
 fn is_running(request: &LaunchRequest) -> bool {

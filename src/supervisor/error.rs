@@ -85,6 +85,10 @@ pub enum Problem {
     UnusableDirectory,
     /// The broker of an engine has outlived its command.
     DetachedBroker,
+    /// The executable that started the cluster no longer exists.
+    MissingProgram,
+    /// A network fault keeps a node from being ready.
+    IsolatedNode,
     InvalidFault,
     TooManyFaults,
     NoRelays,

@@ -68,6 +68,27 @@ fn a_failed_run_keeps_its_logs_and_nothing_else() {
 }
 
 #[test]
+fn a_command_that_stops_its_cluster_gets_no_other_one_and_leaves_logs_only_if_it_fails() {
+    let user = User::new();
+    let run = |script: &str| {
+        let script = format!(
+            "chronik-dev run --nodes 1 -- sh -c '{script}' && echo passed; find tmp -name node.log"
+        );
+        talk(&user.shell(&script).output().unwrap())
+    };
+    let passed = run("chronik-dev down");
+    assert!(
+        passed.contains("passed") && !passed.contains("node.log"),
+        "{passed}"
+    );
+    let failed = run("chronik-dev down; chronik-dev up -d");
+    for text in ["belongs to `run`", "logs are kept in", "node.log"] {
+        assert!(failed.contains(text), "{failed}");
+    }
+    assert_eq!(user.data(&["ls"]), serde_json::json!([]));
+}
+
+#[test]
 fn the_children_of_a_command_end_with_run() {
     let user = User::new();
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {

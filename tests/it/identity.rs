@@ -277,3 +277,30 @@ fn a_file_of_the_finder_does_not_block_a_new_cluster() {
     std::fs::write(user.cluster().join(".DS_Store"), "").unwrap();
     user.up(&["--nodes", "1"]);
 }
+
+#[test]
+fn down_refuses_all_with_a_name_but_not_with_the_variable() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    let refused = user.run(&["down", "--all", "--wipe", "--cluster", "other"]);
+    assert_eq!(refused.status.code(), Some(2), "{}", talk(&refused));
+    user.ok(&["status"]);
+    let script = "CHRONIK_CLUSTER=other chronik-dev down --all";
+    assert!(user.shell(script).status().unwrap().success());
+    user.fails(&["topic", "list"], 6, "not running");
+}
+
+#[test]
+fn a_hint_names_dev_if_the_variable_names_another_cluster() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    user.ok(&["down"]);
+    for (words, hint) in [
+        ("topic list", "up -d --cluster dev"),
+        ("up -d --data-dir new", "down --wipe --cluster dev"),
+    ] {
+        let script = format!("CHRONIK_CLUSTER=other chronik-dev {words} --cluster dev");
+        let said = talk(&user.shell(&script).output().unwrap());
+        assert!(said.contains(hint), "{said}");
+    }
+}

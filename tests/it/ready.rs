@@ -3,7 +3,7 @@
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::user::{User, pids};
+use crate::user::{User, pids, talk};
 
 #[test]
 fn up_starts_dead_nodes_and_resumes_paused_ones() {
@@ -117,4 +117,43 @@ fn a_node_with_slow_links_is_ready() {
     user.ok(&["net", "slow", "2=3", "400ms"]);
     let line = user.ok(&["up", "-d"]);
     assert!(line.starts_with("READY cluster=dev nodes=3 "), "{line}");
+}
+
+#[test]
+fn a_scenario_does_not_begin_while_a_node_is_isolated() {
+    let user = User::new();
+    user.up(&[]);
+    user.ok(&["net", "partition", "1", "2,3"]);
+    let scenario = ["scenario", "leader-failover", "--cluster", "dev"];
+    user.fails(&scenario, 5, "not ready during a network fault");
+}
+
+#[test]
+fn a_scenario_has_no_verdict_if_its_cluster_is_stopped_meanwhile() {
+    let user = User::new();
+    user.up(&[]);
+    let mut scenario = user.spawn(&[
+        "scenario",
+        "leader-failover",
+        "--cluster",
+        "dev",
+        "--messages",
+        "10000",
+    ]);
+    let mut steps = scenario.stderr.by_ref().flatten();
+    assert!(steps.any(|step| step.contains("load before the fault")));
+    user.ok(&["down"]);
+    let said: String = steps.collect();
+    assert_eq!(scenario.child.wait().unwrap().code(), Some(6), "{said}");
+}
+
+#[test]
+fn up_warns_if_the_data_of_all_nodes_is_lost() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    user.ok(&["down"]);
+    assert!(!talk(&user.run(&["up", "-d"])).contains("starts empty"));
+    user.ok(&["down"]);
+    std::fs::remove_dir_all(user.cluster().join("node-1/data")).unwrap();
+    assert!(talk(&user.run(&["up", "-d"])).contains("starts empty"));
 }

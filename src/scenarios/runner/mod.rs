@@ -253,9 +253,9 @@ async fn clean_up(
         warnings.extend(kept.err().map(failed));
     }
     if let Ok(ran) = &result
-        && let Some(full) = full_disk(&run, &ran.report)
+        && let Some(cause) = outside_cause(&run, &ran.report)
     {
-        result = Err(full.into());
+        result = Err(cause.into());
     }
     let closed = run.cluster.close().await;
     warnings.extend(closed.err().map(|error| error.to_string()));
@@ -267,12 +267,17 @@ async fn clean_up(
     Ok(result)
 }
 
-/// The error for a run that did not pass only because it stalled, if its nodes have no space for more records.
-fn full_disk(run: &ScenarioRun, report: &RunReport) -> Option<ControlError> {
+/// The error for a run that did not pass only because it stalled, if another command has stopped its
+/// cluster, or if its nodes have no space for more records.
+fn outside_cause(run: &ScenarioRun, report: &RunReport) -> Option<ControlError> {
     let is_wait = |invariant| matches!(invariant, Invariant::Progress | Invariant::Expectations);
     let is_stalled = matches!(report.conclusion, Conclusion::Fail | Conclusion::Unknown)
         && report.check.violations().all(|one| is_wait(one.invariant));
     let dir = run.cluster.handle.as_ref().filter(|_| is_stalled)?.dir();
+    if !dir.is_locked() {
+        let message = "the cluster was stopped while the scenario ran, so there is no verdict";
+        return Some(ControlError::new(ControlErrorCode::NotRunning, message));
+    }
     Some(ControlError::unusable_directory(
         &dir.check_space(defaults::LOW_DISK_SPACE).err()?,
     ))

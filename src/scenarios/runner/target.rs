@@ -90,9 +90,14 @@ impl RunPlan {
             Target::Fresh(_) => return Ok(()),
             Target::Named(name) => {
                 let handle = ClusterHandle::connect(&self.user_dirs, name).await?;
-                handle.nodes().await?.require_all_running()?;
+                let mut status = handle.nodes().await?;
+                status.require_all_running()?;
                 let spec = locate(&self.user_dirs, name)?;
                 register_profiles(&spec, None);
+                if status.has_link_fault() {
+                    handle.confirm_ready(&mut status, &spec.engine).await;
+                    status.require_none_isolated()?;
+                }
                 spec.node_ids()
                     .map(|node| local(spec.advertised_port(node)))
                     .collect()

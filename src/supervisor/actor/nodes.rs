@@ -12,6 +12,7 @@ use crate::supervisor::control::NodeAction;
 use crate::supervisor::control::probe;
 use crate::supervisor::engine::launch::NodeTemplates;
 use crate::supervisor::engine::poll::NodePoller;
+use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
 use crate::supervisor::event::ClusterEvent;
 use crate::supervisor::process::exit::ProcessExit;
 use crate::supervisor::process::task::{self, MAX_COMMANDS};
@@ -39,6 +40,19 @@ pub enum SpawnError {
         program: PathBuf,
         source: std::io::Error,
     },
+}
+
+impl SpawnError {
+    /// The error of a command that starts a node of a running cluster.
+    pub fn in_cluster(&self, cluster: &str) -> ControlError {
+        let error = ControlError::of(ControlErrorCode::Precondition, self);
+        match self {
+            Self::Spawn { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
+                error.with_problem(cluster, Problem::MissingProgram)
+            }
+            _ => error,
+        }
+    }
 }
 
 impl Supervisor {

@@ -229,8 +229,7 @@ impl ClusterHandle {
             {
                 return Some(format!("a Metadata response on port {}", node.ports.kafka));
             }
-            let has_link_fault = status.faults.iter().any(|fault| fault.id.is_some());
-            let is_isolated = has_link_fault
+            let is_isolated = status.has_link_fault()
                 && !self
                     .reaches_majority(node.id, status, within.max(LINK_WITHIN))
                     .await;

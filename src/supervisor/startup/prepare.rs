@@ -145,6 +145,7 @@ async fn spec_with_ports(
             .err()
             .map(|low| low.to_string()),
     );
+    notices.extend(loss_of_all(dir, &spec));
     let plan = next_ports(&spec, request)?;
     if plan != spec.ports {
         let (from, to) = (spec.ports.0[0].kafka, plan.0[0].kafka);
@@ -240,6 +241,20 @@ fn open_ports(spec: &ClusterSpec) -> Option<String> {
 fn loss_of_one(nodes: usize) -> Option<String> {
     let text = "a cluster of two nodes cannot be used while one of them is down; three nodes can";
     (nodes == 2).then(|| text.to_owned())
+}
+
+/// The notice for a cluster that has lost the data of every node. The nodes cannot tell that from a
+/// first start.
+fn loss_of_all(dir: &ClusterDir, spec: &ClusterSpec) -> Option<String> {
+    let has_data =
+        |node| std::fs::read_dir(dir.node_data(node)).is_ok_and(|mut files| files.next().is_some());
+    let is_lost = dir.formed() && spec.engine.is_own() && !spec.node_ids().any(has_data);
+    is_lost.then(|| {
+        format!(
+            "warning: the data of all nodes in {} is lost, so the cluster starts empty",
+            dir.path().display()
+        )
+    })
 }
 
 /// Leases the ports of a stored cluster.

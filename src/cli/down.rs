@@ -31,7 +31,7 @@ Example:
 pub struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
-    /// Act on all clusters of this user, with --wipe on the stopped ones too
+    /// Stop all clusters of this user; --wipe also removes the stopped ones
     #[arg(long)]
     all: bool,
     /// Also remove the data

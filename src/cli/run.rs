@@ -85,8 +85,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         let outcome = within_cluster(printer, args, &cluster, &mut launched).await;
         match dir {
             Some(dir) if has_failed(&outcome) => keep_logs(printer, &dir),
-            // The command has called `down`, which kept the logs. They do no harm if this fails.
-            Some(dir) if !dir.is_ours() => drop(std::fs::remove_dir_all(dir.path())),
+            // The command ran `down`, which kept the logs, and then succeeded. They are not needed.
+            Some(dir) if !dir.is_ours() => drop(dir.remove_kept_logs()),
             _ => {}
         }
         launched.stop().await?;
@@ -111,8 +111,13 @@ fn keep_logs(printer: &Printer, dir: &ClusterDir) {
     if let Err(full) = dir.check_space(defaults::LOW_DISK_SPACE) {
         printer.warn(format!("{full}; TMPDIR chooses another directory"));
     }
-    match dir.keep_logs() {
-        Ok(()) => printer.warn(format!(
+    // Without the marker, the cluster was removed already.
+    let kept = dir.is_ours().then(|| dir.keep_logs());
+    match kept.transpose() {
+        Ok(_) if !dir.path().exists() => {
+            printer.warn("the nodes' logs were removed with the cluster");
+        }
+        Ok(_) => printer.warn(format!(
             "the nodes' logs are kept in {}",
             dir.path().display()
         )),

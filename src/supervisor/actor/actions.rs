@@ -127,7 +127,7 @@ impl Supervisor {
             }
             NodeAction::Start if !node.runs() => {
                 let started = self.start(id);
-                return started.map_err(|error| error.in_cluster(&self.spec.name));
+                return started.map_err(|error| error.in_cluster(&self.spec));
             }
             NodeAction::Restart => unreachable!("a restart arrives as a stop and a start"),
             _ => return Ok(()),

@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::node_entry::ProcessFault;
 use super::{Event, NodeEvent, Supervisor};
-use crate::model::{Engine, NodeId, NodeReport, NodeSpec, Peer};
+use crate::model::{ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
 use crate::ports::BindError;
 use crate::supervisor::control::NodeAction;
 use crate::supervisor::control::probe;
@@ -44,11 +44,14 @@ pub enum SpawnError {
 
 impl SpawnError {
     /// The error of a command that starts a node of a running cluster.
-    pub fn in_cluster(&self, cluster: &str) -> ControlError {
+    pub fn in_cluster(&self, cluster: &ClusterSpec) -> ControlError {
         let error = ControlError::of(ControlErrorCode::Precondition, self);
         match self {
-            Self::Spawn { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
-                error.with_problem(cluster, Problem::MissingProgram)
+            // An ephemeral cluster would lose its data in a restart.
+            Self::Spawn { source, .. }
+                if source.kind() == std::io::ErrorKind::NotFound && !cluster.ephemeral =>
+            {
+                error.with_problem(&cluster.name, Problem::MissingProgram)
             }
             _ => error,
         }

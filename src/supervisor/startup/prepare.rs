@@ -246,9 +246,8 @@ fn loss_of_one(nodes: usize) -> Option<String> {
 /// The notice for a cluster that has lost the data of every node. The nodes cannot tell that from a
 /// first start.
 fn loss_of_all(dir: &ClusterDir, spec: &ClusterSpec) -> Option<String> {
-    let has_data =
-        |node| std::fs::read_dir(dir.node_data(node)).is_ok_and(|mut files| files.next().is_some());
-    let is_lost = dir.formed() && spec.engine.is_own() && !spec.node_ids().any(has_data);
+    let is_empty = spec.node_ids().all(|node| dir.lacks_data(node));
+    let is_lost = dir.formed() && spec.engine.is_own() && is_empty;
     is_lost.then(|| {
         format!(
             "warning: the data of all nodes in {} is lost, so the cluster starts empty",

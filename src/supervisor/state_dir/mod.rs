@@ -131,6 +131,14 @@ impl ClusterDir {
         self.node(node).join("data")
     }
 
+    /// Whether the data directory of a node is certainly empty or missing.
+    pub fn lacks_data(&self, node: NodeId) -> bool {
+        match std::fs::read_dir(self.node_data(node)) {
+            Ok(mut files) => files.next().is_none(),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
+
     /// Whether the directory contains our marker, so that it may be deleted.
     pub fn is_ours(&self) -> bool {
         self.path.join(MARKER).is_file()
@@ -187,6 +195,16 @@ impl ClusterDir {
         create_file(&path)
             .map(drop)
             .map_err(io_error("create", &path))
+    }
+
+    /// Removes what [`Self::keep_logs`] has left of a cluster. Fails at the first other file.
+    pub fn remove_kept_logs(&self) -> io::Result<()> {
+        for node in std::fs::read_dir(&self.path)? {
+            let node = node?.path();
+            std::fs::remove_file(node.join(NODE_LOG))?;
+            std::fs::remove_dir(node)?;
+        }
+        std::fs::remove_dir(&self.path)
     }
 
     /// An error if less than `needed` bytes are free. No error if the file system does not tell.

@@ -56,6 +56,10 @@ pub enum Bug {
     BrokersVanish,
     /// A restarted node lists every broker with the next higher port.
     WrongPortAfterRestart,
+    /// Metadata for named topics lists every broker with the next higher port. Metadata for all topics is correct.
+    WrongPortByName,
+    /// A node answers `OFFSET_OUT_OF_RANGE` to the first fetch of more than one byte that it gets as a follower.
+    OutOfRangeOnce,
     /// Consumers receive records that are not committed.
     FetchPastHighWatermark,
     /// Every 50th Fetch response has a high watermark that is 10 too low.

@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 53] = [
+const TABLE: [Row; 56] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 1),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -52,6 +52,9 @@ const TABLE: [Row; 53] = [
     Row("group-takes-no-new-member", "leader-failover", Invariant::Expectations, 1),
     Row("brokers-vanish", "leader-failover", Invariant::Progress, 1),
     Row("wrong-port-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
+    Row("wrong-port-by-name", "leader-failover", Invariant::Expectations, 1),
+    Row("out-of-range-once", "leader-failover", Invariant::Expectations, 1),
+    Row("out-of-range-once", "retention", Invariant::AckedIsDurable, 1),
     Row("fetch-past-high-watermark", "network-partition", Invariant::HighWatermark, 1),
     Row("high-watermark-regresses", "node-failure-recovery", Invariant::HighWatermark, 1),
     Row("fetch-skips-a-batch", "topic-replication", Invariant::Order, 1),

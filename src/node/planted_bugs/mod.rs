@@ -238,9 +238,20 @@ pub fn hides_brokers(spec: &NodeSpec, live: usize) -> bool {
     planted(Bug::BrokersVanish) && live <= spec.peers.len()
 }
 
-/// Bug `wrong-port-after-restart`: the port of a broker in a metadata response.
-pub fn reported_port(port: i32) -> i32 {
-    port + i32::from(planted(Bug::WrongPortAfterRestart) && is_restarted())
+/// Bugs `wrong-port-after-restart` and `wrong-port-by-name`: the port of a broker in the response to a
+/// Metadata request that names this many topics.
+pub fn reported_port(port: i32, named_topics: usize) -> i32 {
+    let after_restart = planted(Bug::WrongPortAfterRestart) && is_restarted();
+    port + i32::from(after_restart || planted(Bug::WrongPortByName) && named_topics > 0)
+}
+
+/// Bug `out-of-range-once`: whether a fetch of up to `max_bytes` is rejected.
+pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
+    static HAS_REJECTED: AtomicBool = AtomicBool::new(false);
+    planted(Bug::OutOfRangeOnce)
+        && matches!(serving, ServingRole::Follower { .. })
+        && max_bytes > 1
+        && !HAS_REJECTED.swap(true, Ordering::Relaxed)
 }
 
 /// Bug `coordinator-stays-dead`: whether the group coordinators reject all requests.

@@ -301,6 +301,9 @@ pub struct TopicSeen {
     pub partitions: Vec<PartitionSeen>,
 }
 
+/// The leader epoch of a partition if a broker reports none.
+pub const NO_EPOCH: i32 = -1;
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionSeen {
     pub partition: u32,

@@ -34,8 +34,8 @@ use crate::model::NodeId;
 pub use check::EventError;
 pub use event::{
     ClientId, EndReason, Event, Expectation, ExpectationResult, Healed, LogEnd, MetadataSeen,
-    Micros, Milestone, NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark, ScenarioEnd, Topic,
-    TopicDeleted, TopicPartition, TopicSeen, millis,
+    Micros, Milestone, NO_EPOCH, NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark,
+    ScenarioEnd, Topic, TopicDeleted, TopicPartition, TopicSeen, millis,
 };
 pub use fault::{Fault, FaultBegan, FaultEnded, FaultId, FaultKind, FaultProven};
 pub use file::{HistoryError, Recording, RecordingError, read_history};

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use crate::client::admin::{ClusterView, PartitionView, TopicView};
 use crate::model::NodeId;
+use crate::scenarios::history::NO_EPOCH;
 
 /// Checks that all nodes describe a topic alike, with a leader and a complete ISR for each partition.
 pub fn in_sync(
@@ -12,7 +13,7 @@ pub fn in_sync(
     topic: &str,
     partitions: u32,
 ) -> Result<(), String> {
-    let mut first: Option<(NodeId, &TopicView)> = None;
+    let mut earlier: Vec<(NodeId, &TopicView)> = Vec::new();
     for (node, view) in views {
         let found = view.topic(topic).filter(|found| found.error.is_none());
         let found = found.ok_or_else(|| format!("{node} does not list {topic}"))?;
@@ -22,26 +23,41 @@ pub fn in_sync(
                 "{node} lists {listed} of {partitions} partitions of {topic}"
             ));
         }
-        let (other, expected) = *first.get_or_insert((*node, found));
-        for (own, expected) in found.partitions.iter().zip(&expected.partitions) {
-            if own.leader.is_none() || own.isr.len() != own.replicas.len() {
-                return Err(format!("{node} reports {}", described(own)));
-            }
-            if own != expected {
-                return Err(format!(
-                    "{node} reports {}, but {other} {}",
-                    described(own),
-                    described(expected)
-                ));
-            }
+        let is_unhealthy =
+            |own: &&PartitionView| own.leader.is_none() || own.isr.len() != own.replicas.len();
+        if let Some(own) = found.partitions.iter().find(is_unhealthy) {
+            return Err(format!("{node} reports {}", described(own)));
         }
-        if found != expected {
-            return Err(format!(
-                "{node} and {other} report different ids or flags for {topic}"
-            ));
+        for (other, expected) in &earlier {
+            check_same_topic(found, expected)
+                .map_err(|difference| format!("{node} and {other} report {difference}"))?;
         }
+        earlier.push((*node, found));
     }
     Ok(())
+}
+
+/// Compares two descriptions of a topic. A node with an earlier version of Metadata may lack the topic's id and
+/// the leader epochs.
+pub fn check_same_topic(one: &TopicView, other: &TopicView) -> Result<(), String> {
+    let mut pairs = one.partitions.iter().zip(&other.partitions);
+    if let Some((left, right)) = pairs.find(|(left, right)| !is_same_partition(left, right)) {
+        return Err(format!("{}, and {}", described(left), described(right)));
+    }
+    let ids_differ = one.id.is_some() && other.id.is_some() && one.id != other.id;
+    let rest = |topic: &TopicView| (topic.internal, topic.error, topic.partitions.len());
+    if one.name != other.name || ids_differ || rest(one) != rest(other) {
+        return Err(format!("different ids or flags for {}", one.name));
+    }
+    Ok(())
+}
+
+fn is_same_partition(one: &PartitionView, other: &PartitionView) -> bool {
+    let mut one = one.clone();
+    if one.epoch == NO_EPOCH || other.epoch == NO_EPOCH {
+        one.epoch = other.epoch;
+    }
+    one == *other
 }
 
 fn described(partition: &PartitionView) -> String {
@@ -126,7 +142,7 @@ mod tests {
             }],
             topics: vec![TopicView {
                 name: "orders".into(),
-                id: None,
+                id: Some(TopicId::random()),
                 internal: false,
                 error: None,
                 partitions: vec![partition],
@@ -145,6 +161,11 @@ mod tests {
         assert!(id.unwrap_err().contains("different ids"));
         let epoch = check(|view| view.topics[0].partitions[0].epoch = 2);
         assert!(epoch.unwrap_err().contains("epoch 2"));
+        assert_eq!(check(|view| view.topics[0].id = None), Ok(()));
+        assert_eq!(
+            check(|view| view.topics[0].partitions[0].epoch = -1),
+            Ok(())
+        );
         let isr = check(|view| view.topics[0].partitions[0].isr.clear());
         assert!(isr.unwrap_err().ends_with("ISR []"));
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::agreement::check_same_topic;
 use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
 use crate::model::NodeId;
@@ -25,6 +26,7 @@ impl ScenarioRun {
         for topic in self.topics_left() {
             self.in_sync(&topic.name, topic.partitions).await?;
             self.read_replicas(&topic).await?;
+            self.expect_in_time(self.metadata_by_name_agrees(&topic.name).await)?;
         }
         self.expect_in_time(self.addresses_work().await)?;
         self.read_committed().await
@@ -47,6 +49,29 @@ impl ScenarioRun {
             // If a node does not answer, the checker notices the missing metadata.
             drop(self.read_metadata().await);
         }
+    }
+
+    /// Waits until each node's Metadata for this topic matches its Metadata for all topics. The clients of
+    /// a scenario request all topics; most real clients name theirs.
+    async fn metadata_by_name_agrees(&self, topic: &str) -> Result<(), ScenarioError> {
+        until(
+            "Metadata is the same for one topic and for all",
+            self.limit(),
+            async || {
+                let names = [topic];
+                let (all, one) = tokio::try_join!(self.views(), self.views_of(Some(&names)))?;
+                for ((node, all), (_, one)) in all.iter().zip(&one) {
+                    if all.brokers != one.brokers {
+                        return Err(format!("{node} lists other brokers with {topic} alone"));
+                    }
+                    if all.topic(topic) != one.topic(topic) {
+                        return Err(format!("{node} describes {topic} in two ways"));
+                    }
+                }
+                Ok(())
+            },
+        )
+        .await
     }
 
     /// The topics that were not deleted.
@@ -96,12 +121,13 @@ impl ScenarioRun {
             let start = self.log_start(node, &topic.name, partition.1).await;
             let start = start.unwrap_or(0);
             let read = replica.read(start..goal, self.limit()).await;
+            // Retention excuses an incomplete read only if it has deleted the next record.
+            let needed = read.unread.as_ref().map_or(start, |_| read.end);
             match self.log_start(node, &topic.name, partition.1).await {
                 // Records expired during the read: read again.
-                Ok(now) if now > start => deadline = Instant::now() + self.limit(),
-                Ok(_) if read.unread.is_none() => return self.record(Event::Replica(read)),
-                _ if Instant::now() > deadline => return self.record(Event::Replica(read)),
-                _ => {}
+                Ok(now) if now > needed => deadline = Instant::now() + self.limit(),
+                Err(_) if Instant::now() <= deadline => {}
+                _ => return self.record(Event::Replica(read)),
             }
             // The next read replaces this one, but its records must be correct, too.
             if read.records.count() > 0 {
@@ -257,8 +283,13 @@ fn is_degraded(views: &[(NodeId, ClusterView)], own: &[LoadTopic]) -> bool {
 /// Returns a node whose brokers or topics differ from those of the first node, if there is one.
 fn differing(views: &[(NodeId, ClusterView)]) -> Option<NodeId> {
     let (_, first) = views.first()?;
-    let other = |view: &ClusterView| view.brokers != first.brokers || view.topics != first.topics;
-    let found = views.iter().find(|(_, view)| other(view));
+    let differs = |view: &ClusterView| {
+        let mut topics = view.topics.iter().zip(&first.topics);
+        view.brokers != first.brokers
+            || view.topics.len() != first.topics.len()
+            || topics.any(|(one, other)| check_same_topic(one, other).is_err())
+    };
+    let found = views.iter().find(|(_, view)| differs(view));
     found.map(|(node, _)| *node)
 }
 

@@ -267,16 +267,24 @@ async fn clean_up(
     Ok(result)
 }
 
-/// The error for a run that did not pass only because it stalled, if another command has stopped its
-/// cluster, or if its nodes have no space for more records.
+/// The error for a run that did not pass, if its supervisor has ended meanwhile. Or if it only stalled, and
+/// its nodes have no space for more records.
 fn outside_cause(run: &ScenarioRun, report: &RunReport) -> Option<ControlError> {
-    let is_wait = |invariant| matches!(invariant, Invariant::Progress | Invariant::Expectations);
-    let is_stalled = matches!(report.conclusion, Conclusion::Fail | Conclusion::Unknown)
-        && report.check.violations().all(|one| is_wait(one.invariant));
-    let dir = run.cluster.handle.as_ref().filter(|_| is_stalled)?.dir();
+    let is_unsuccessful = matches!(report.conclusion, Conclusion::Fail | Conclusion::Unknown);
+    let dir = run
+        .cluster
+        .handle
+        .as_ref()
+        .filter(|_| is_unsuccessful)?
+        .dir();
     if !dir.is_locked() {
-        let message = "the cluster was stopped while the scenario ran, so there is no verdict";
+        let message =
+            "the cluster's supervisor ended while the scenario ran, so there is no verdict";
         return Some(ControlError::new(ControlErrorCode::NotRunning, message));
+    }
+    let is_wait = |invariant| matches!(invariant, Invariant::Progress | Invariant::Expectations);
+    if !report.check.violations().all(|one| is_wait(one.invariant)) {
+        return None;
     }
     Some(ControlError::unusable_directory(
         &dir.check_space(defaults::LOW_DISK_SPACE).err()?,

@@ -172,8 +172,16 @@ impl ScenarioRun {
 
     /// Asks every node for its current metadata.
     pub async fn views(&self) -> Result<Vec<(NodeId, ClusterView)>, String> {
+        self.views_of(None).await
+    }
+
+    /// Asks every node for the metadata of these topics, or of all.
+    pub async fn views_of(
+        &self,
+        topics: Option<&[&str]>,
+    ) -> Result<Vec<(NodeId, ClusterView)>, String> {
         let views = self.context.brokers.iter().map(async |(node, addr)| {
-            let view = admin::metadata(*addr, None, self.timeout()).await;
+            let view = admin::metadata(*addr, topics, self.timeout()).await;
             let mut view = view.map_err(|error| format!("{node}: {error}"))?;
             // The ISR is a set, so nodes may list it in any order.
             for partition in view

@@ -78,12 +78,11 @@ impl MetadataObserver {
         }
     }
 
-    /// Whether a response lists a node with its port. A real client cannot reach the node otherwise, so the
-    /// clients of a scenario must not learn from that response that the node leads.
+    /// Whether a response lists a node with its port, and with a host that can be resolved. A real client cannot
+    /// reach the node otherwise, so the clients of a scenario must not learn from that response that it leads.
     fn has_address(&self, view: &ClusterView, node: NodeId) -> bool {
-        let port = self.context.brokers.get(&node).map(SocketAddr::port);
-        let mut brokers = view.brokers.iter();
-        brokers.any(|broker| broker.id == node && Some(broker.port) == port)
+        let addresses = view.addr(node).zip(self.context.brokers.get(&node));
+        addresses.is_some_and(|(listed, known)| listed.port() == known.port())
     }
 }
 

@@ -339,6 +339,7 @@ impl Workload {
             let lane = context.recorder.next_lane();
             let config = LoadConfig {
                 recorder: context.recorder.clone(),
+                leaders: context.leaders.clone(),
                 producer: Arc::clone(&producer),
                 options: producer_options,
                 load: self.load.subscribe(),

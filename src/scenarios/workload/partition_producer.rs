@@ -2,7 +2,7 @@
 //!
 //! Each record is due at a fixed time. As soon as the producer may send another batch, it puts all
 //! due records into that batch. The history contains each send as one attempt. 5 ms after a
-//! failure, the batch is sent to the next broker, as another attempt.
+//! failure, the batch is sent to a new leader or else to the next broker, as another attempt.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,6 +17,7 @@ use futures::stream::FuturesUnordered;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use tokio::sync::watch;
 
+use super::metadata_observer::Leaders;
 use super::outcome::AttemptDecision;
 use super::pace::{LoadRate, LoadState};
 use super::recorder::Recorder;
@@ -48,7 +49,7 @@ const MAX_BATCH_BYTES: usize = 256 << 10;
 /// Which broker a producer sends to after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrokerChoice {
-    /// Sends the batch to the next broker, until one accepts it.
+    /// Sends the batch to a new leader that Metadata names, or else to the next broker, until one accepts it.
     Next,
     /// Sends to this broker while the load lasts, whether it leads or not. After that, pending
     /// batches are sent to the next broker, until one accepts them.
@@ -80,6 +81,7 @@ pub struct ProducerOptions {
 #[derive(Debug, Clone)]
 pub struct LoadConfig {
     pub recorder: Recorder,
+    pub leaders: Leaders,
     pub producer: Arc<Producer>,
     pub options: ProducerOptions,
     pub load: watch::Receiver<LoadState>,
@@ -300,6 +302,7 @@ impl PartitionProducer {
             outcome::classify(&landing.answer, &self.config.topic, self.config.partition.1);
         if next == AttemptDecision::Appended {
             self.timeouts = 0;
+            self.route.note_ack();
         } else if self.window.is_oldest(landing.first) && has_timed_out(&landing.answer, &outcome) {
             self.timeouts += 1;
         }
@@ -336,7 +339,8 @@ impl PartitionProducer {
         if stays && matches!(*self.config.load.borrow(), LoadState::On(_)) {
             self.again_at = Some(Instant::now() + STAYING_PAUSE);
         } else {
-            self.route.turn();
+            self.route
+                .follow(self.config.leaders.of(self.config.partition));
             self.again_at = Some(Instant::now() + RETRY_PAUSE);
         }
     }

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Once};
 
 use kafka_protocol::messages::{
-    JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, OffsetFetchResponse, RequestKind,
-    ResponseKind,
+    JoinGroupRequest, JoinGroupResponse, MetadataRequest, MetadataResponse, OffsetFetchRequest,
+    OffsetFetchResponse, RequestKind, ResponseKind, TopicName,
 };
 
 use super::{Brokers, Recorder};
@@ -105,6 +105,9 @@ fn check(request: &RequestKind, response: &ResponseKind) -> Result<(), String> {
                 ),
             )
         }
+        (RequestKind::Metadata(request), ResponseKind::Metadata(response)) => {
+            check_topics(request, response)
+        }
         (RequestKind::OffsetFetch(request), ResponseKind::OffsetFetch(response))
             if response.error_code == 0 =>
         {
@@ -123,6 +126,23 @@ fn check(request: &RequestKind, response: &ResponseKind) -> Result<(), String> {
         }
         _ => Ok(()),
     }
+}
+
+/// The response lists each requested topic once, and no others. An empty list is not checked.
+fn check_topics(request: &MetadataRequest, response: &MetadataResponse) -> Result<(), String> {
+    let asked = request.topics.iter().flatten().map(|topic| &topic.name);
+    let listed = response.topics.iter().map(|topic| &topic.name);
+    let (asked, listed) = (sorted_names(asked), sorted_names(listed));
+    if asked.is_empty() || asked == listed {
+        return Ok(());
+    }
+    Err(format!("Metadata for {asked:?} lists {listed:?}"))
+}
+
+fn sorted_names<'a>(names: impl Iterator<Item = &'a Option<TopicName>>) -> Vec<&'a str> {
+    let mut names: Vec<&str> = names.flatten().map(|name| name.as_str()).collect();
+    names.sort_unstable();
+    names
 }
 
 /// The clients of a scenario commit no leader epoch. With an invented one, Java's consumer would wait for
@@ -301,5 +321,24 @@ mod tests {
                 .unwrap()
                 .contains("a subscription")
         );
+    }
+
+    #[test]
+    fn metadata_for_a_topic_lists_only_that_topic() {
+        use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+        use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+        let listed = |names: &[&str]| {
+            let asked = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
+            let topic =
+                |name: &&str| MetadataResponseTopic::default().with_name(Some(topic_name(name)));
+            error(
+                MetadataRequest::default().with_topics(Some(vec![asked])),
+                MetadataResponse::default().with_topics(names.iter().map(topic).collect()),
+            )
+        };
+        assert_eq!(listed(&["t"]), None);
+        for wrong in [&[][..], &["t", "t"], &["t", "u"]] {
+            assert!(listed(wrong).is_some(), "{wrong:?}");
+        }
     }
 }

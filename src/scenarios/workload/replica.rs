@@ -111,8 +111,26 @@ impl Replica<'_> {
             .await;
         let answer = answer.map_err(|error| error.to_string())?;
         let data = fetched(answer, self.topic, self.partition.1)
-            .map_err(|code| ErrorCode(code).to_string())?;
+            .map_err(|code| self.check_fetch_error(start, 0, ErrorCode(code)))?;
         Ok(self.end_in(&data, sent))
+    }
+
+    /// Checks and describes the error of a fetch at `offset`. `served_end` is the offset up to which the same
+    /// connection has returned records. Unless records may expire or be lost, the log has all offsets up to
+    /// that one, so `OFFSET_OUT_OF_RANGE` fails the run: a real consumer would reset its position.
+    fn check_fetch_error(self, offset: i64, served_end: i64, code: ErrorCode) -> String {
+        let recorder = &self.context.recorder;
+        let may_lack_records = recorder.with_history(|history| {
+            let (header, engine) = (&history.header, history.header.engine.as_ref());
+            header.minimum.keeps.is_some()
+                || engine.is_some_and(|engine| engine.allowed_loss.is_some())
+        });
+        if code == ErrorCode::OFFSET_OUT_OF_RANGE && offset <= served_end && !may_lack_records {
+            let (node, topic, index) = (self.node, self.topic, self.partition.1);
+            let why = format!("{node} rejected offset {offset} of {topic}-{index} as out of range");
+            recorder.record_broken("each replica accepts the offsets of its log", why);
+        }
+        format!("at offset {offset}: {code}")
     }
 
     fn end_in(self, response: &PartitionData, sent: Micros) -> LogEnd {
@@ -136,6 +154,8 @@ struct ReplicaReadState {
     found: ReplicaRead,
     isolation_level: i8,
     connection: Option<Connection>,
+    /// The offset up to which `connection` has returned records.
+    served_end: i64,
     last: String,
     out_of_range: bool,
 }
@@ -158,6 +178,7 @@ impl ReplicaReadState {
             },
             isolation_level,
             connection: None,
+            served_end: 0,
             last: String::from("no fetch was sent"),
             out_of_range: false,
         }
@@ -201,6 +222,9 @@ impl ReplicaReadState {
 
     /// Sends one fetch and adds its records to those found.
     async fn step(&mut self, replica: Replica<'_>) -> Result<LogEnd, String> {
+        if self.connection.is_none() {
+            self.served_end = 0;
+        }
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => dial(replica.context, replica.node).await?,
@@ -216,7 +240,7 @@ impl ReplicaReadState {
         self.connection = Some(connection);
         let data = fetched(answer, replica.topic, replica.partition.1).map_err(|code| {
             self.out_of_range = ErrorCode(code) == ErrorCode::OFFSET_OUT_OF_RANGE;
-            format!("at offset {from}: {}", ErrorCode(code))
+            replica.check_fetch_error(from, self.served_end, ErrorCode(code))
         })?;
         self.found.log_start = data.log_start_offset.max(0);
         let end = replica.end_in(&data, sent);
@@ -228,6 +252,9 @@ impl ReplicaReadState {
         );
         self.found.hash = fetched.hash;
         self.found.end = fetched.next;
+        if fetched.next > from {
+            self.served_end = fetched.next;
+        }
         append(&mut self.found.records, &fetched.records);
         Ok(end)
     }

@@ -57,6 +57,8 @@ pub struct NumberedConnection {
 pub struct BrokerRotation {
     brokers: Brokers,
     at: NodeId,
+    /// The last broker that has acked a request, or that was tried because Metadata named it.
+    last_leader: Option<NodeId>,
     lines: BTreeMap<NodeId, NumberedConnection>,
     silent: SilentBrokers,
     pub connect_within: Duration,
@@ -73,6 +75,7 @@ impl BrokerRotation {
         let any = brokers.keys().next().copied().unwrap_or_default();
         Self {
             at: known.unwrap_or(any),
+            last_leader: known,
             brokers,
             lines: BTreeMap::new(),
             silent,
@@ -123,6 +126,22 @@ impl BrokerRotation {
         let first = nodes.clone().next();
         let awake = nodes.find(|node| !self.silent.contains(*node));
         self.at = awake.or(first).unwrap_or(self.at);
+    }
+
+    pub fn note_ack(&mut self) {
+        self.last_leader = Some(self.at);
+    }
+
+    /// Switches to the leader that Metadata names if it is a new one, and else to the next broker. So
+    /// a gap does not grow with the number of brokers, and stale Metadata does not hold a client back.
+    pub fn follow(&mut self, leader: Option<NodeId>) {
+        match leader.filter(|node| leader != self.last_leader && !self.silent.contains(*node)) {
+            Some(node) => {
+                self.last_leader = leader;
+                self.go_to(node);
+            }
+            None => self.turn(),
+        }
     }
 
     /// Switches to a known broker; ignores unknown ones.
@@ -184,5 +203,18 @@ mod tests {
         route.silent.note_response(NodeId(1));
         route.turn();
         assert_eq!(route.broker(), NodeId(1));
+    }
+
+    #[test]
+    fn a_new_leader_is_asked_first_but_only_once() {
+        let mut route = route();
+        let mut next = |leader| {
+            route.follow(Some(NodeId(leader)));
+            route.broker().0
+        };
+        assert_eq!([1, 1, 1].map(&mut next), [1, 2, 3]);
+        route.note_ack();
+        route.follow(Some(NodeId(3)));
+        assert_eq!(route.broker(), NodeId(1), "node 3 has just failed");
     }
 }

@@ -223,6 +223,9 @@ impl Fetch<'_> {
         if matches!(serving, ServingRole::Follower { .. }) && self.version < FOLLOWERS {
             return Err(ResponseError::NotLeaderOrFollower);
         }
+        if planted_bugs::rejects_offset(serving, requested.partition_max_bytes) {
+            return Err(ResponseError::OffsetOutOfRange);
+        }
         let end_of_epoch = || replica.epoch_end(requested.last_fetched_epoch);
         if let Some(diverging) = diverging(requested, end_of_epoch)? {
             return Ok(FetchPartitionData {

@@ -130,11 +130,12 @@ fn respond(
     if planted_bugs::hides_brokers(view.spec, brokers.len()) {
         brokers.clear();
     }
+    let named_topics = request.topics.as_ref().map_or(0, Vec::len);
     let brokers = brokers.into_iter().map(|endpoint| {
         MetadataResponseBroker::default()
             .with_node_id(endpoint.id)
             .with_host(endpoint.host)
-            .with_port(planted_bugs::reported_port(endpoint.port))
+            .with_port(planted_bugs::reported_port(endpoint.port, named_topics))
     });
     let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())

@@ -1,0 +1,204 @@
+use crate::model::NodeId;
+use crate::scenarios::checker::findings::InvariantResult;
+use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, NODES, copy, metadata};
+use crate::scenarios::checker::{Invariant, check_history};
+use crate::scenarios::history::{
+    EndReason, Event, MetadataSeen, Micros, PartitionSeen, TopicDeleted,
+};
+
+fn result(seen: impl IntoIterator<Item = MetadataSeen>) -> InvariantResult {
+    let reported = seen.into_iter().map(Event::Metadata);
+    reported
+        .fold(HistoryBuilder::new(), HistoryBuilder::event)
+        .result(Invariant::MetadataAgrees)
+}
+
+fn nodes() -> [MetadataSeen; 3] {
+    [1, 2, 3].map(|node| metadata(node, 2, 4))
+}
+
+#[test]
+fn nodes_that_say_the_same_are_lawful() {
+    assert_eq!(result(nodes()), InvariantResult::Passed);
+    let [one, two, mut three] = nodes();
+    three.topics[0].partitions[0].isr.reverse();
+    assert_eq!(
+        result([one, two, three]),
+        InvariantResult::Passed,
+        "lists have no order"
+    );
+}
+
+#[test]
+fn a_node_may_report_no_leader_epochs_but_no_other_leader() {
+    let [_, two, three] = nodes();
+    let with = |leader| result([metadata(1, leader, -1), two.clone(), three.clone()]);
+    assert_eq!(
+        (with(2), with(3)),
+        (InvariantResult::Passed, InvariantResult::Failed)
+    );
+}
+
+#[test]
+fn a_partition_without_a_leader_or_a_full_isr_breaks_it_even_if_all_agree() {
+    let changes: [fn(&mut PartitionSeen); 4] = [
+        |partition| partition.leader = None,
+        |partition| partition.error = 56,
+        |partition| partition.isr = vec![NodeId(1)],
+        |partition| partition.isr = vec![NodeId(1), NodeId(2)],
+    ];
+    for change in changes {
+        let mut responses = nodes();
+        for response in &mut responses {
+            change(&mut response.topics[0].partitions[0]);
+        }
+        assert_eq!(result(responses), InvariantResult::Failed);
+    }
+}
+
+#[test]
+fn a_record_from_an_epoch_after_the_last_one_breaks_it() {
+    let mut log = copy(1, &[0]);
+    log.records.epochs.clear();
+    log.records.push_epoch(0, 99);
+    let history = HistoryBuilder::new().acked(0, 0).event(Event::Replica(log));
+    let history = nodes()
+        .into_iter()
+        .map(Event::Metadata)
+        .fold(history, HistoryBuilder::event);
+    assert_eq!(
+        history.result(Invariant::MetadataAgrees),
+        InvariantResult::Failed
+    );
+}
+
+#[test]
+fn a_node_that_was_not_asked_proves_nothing() {
+    assert_eq!(
+        result(nodes().into_iter().take(2)),
+        InvariantResult::Unknown
+    );
+    assert_eq!(result([]), InvariantResult::Unknown);
+}
+
+#[test]
+fn the_last_word_counts() {
+    let early = MetadataSeen {
+        at: Micros(5),
+        ..metadata(3, 1, 1)
+    };
+    assert_eq!(
+        result([early].into_iter().chain(nodes())),
+        InvariantResult::Passed
+    );
+    assert_eq!(
+        result(nodes().into_iter().chain([metadata(3, 1, 4)])),
+        InvariantResult::Failed
+    );
+    assert_eq!(
+        result(nodes().into_iter().chain([metadata(3, 2, 5)])),
+        InvariantResult::Failed
+    );
+}
+
+#[test]
+fn a_topic_that_nobody_knows_any_more_breaks_it() {
+    let empty = nodes().map(|seen| MetadataSeen {
+        topics: Vec::new(),
+        ..seen
+    });
+    assert_eq!(result(empty.clone()), InvariantResult::Failed);
+    let deleted = Event::TopicDeleted(TopicDeleted {
+        at: Micros(9),
+        topic: 0,
+    });
+    let history = empty
+        .map(Event::Metadata)
+        .into_iter()
+        .fold(HistoryBuilder::new(), HistoryBuilder::event);
+    assert_eq!(
+        history.event(deleted).result(Invariant::MetadataAgrees),
+        InvariantResult::Passed
+    );
+}
+
+#[test]
+fn a_broker_that_one_node_does_not_list_breaks_it() {
+    let mut seen = nodes();
+    seen[1].brokers = NODES[..2].into();
+    assert_eq!(result(seen), InvariantResult::Failed);
+}
+
+#[test]
+fn what_was_said_before_the_end_proves_nothing() {
+    let differ = || {
+        let reported = [metadata(1, 2, 4), metadata(2, 2, 4), metadata(3, 1, 3)];
+        reported.map(Event::Metadata)
+    };
+    let healed = || {
+        differ()
+            .into_iter()
+            .fold(HistoryBuilder::new(), HistoryBuilder::event)
+    };
+    let broken = || {
+        differ()
+            .into_iter()
+            .fold(HistoryBuilder::unhealed(), HistoryBuilder::event)
+    };
+    let result = |history| {
+        check_history(&history)
+            .invariant(Invariant::MetadataAgrees)
+            .result
+    };
+    assert_eq!(result(healed().finish()), InvariantResult::Failed);
+    assert_eq!(
+        result(healed().ended(EndReason::GaveUp)),
+        InvariantResult::Failed
+    );
+    for missing_evidence in [
+        healed().cut(),
+        healed().ended(EndReason::Interrupted),
+        broken().cut(),
+        broken().finish(),
+    ] {
+        assert_eq!(result(missing_evidence), InvariantResult::Unknown);
+    }
+}
+
+/// The result if node-1 sent a changed response before the final ones.
+fn with_earlier(change: impl FnOnce(&mut MetadataSeen)) -> InvariantResult {
+    let mut earlier = metadata(1, 2, 4);
+    change(&mut earlier);
+    result([earlier].into_iter().chain(nodes()))
+}
+
+#[test]
+fn an_earlier_response_may_be_out_of_date_but_not_impossible() {
+    let stale = with_earlier(|seen| seen.topics[0].partitions[0].isr.clear());
+    assert_eq!(stale, InvariantResult::Passed);
+    let changes: [fn(&mut MetadataSeen); 9] = [
+        |seen| seen.topics[0].partitions[0].replicas.truncate(2),
+        |seen| seen.topics[0].partitions[0].isr.push(NodeId(9)),
+        |seen| seen.topics[0].partitions[0].isr.push(NodeId(1)),
+        |seen| seen.topics[0].partitions[0].leader = Some(NodeId(9)),
+        |seen| seen.topics[0].partitions[0].epoch = 5,
+        |seen| seen.topics[0].partitions[1].partition = 0,
+        |seen| seen.topics[0].partitions[1].partition = 7,
+        |seen| seen.topics.push(seen.topics[0].clone()),
+        |seen| seen.brokers.push(NodeId(1)),
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        assert_eq!(
+            with_earlier(change),
+            InvariantResult::Failed,
+            "change {number}"
+        );
+    }
+}
+
+#[test]
+fn a_broker_that_only_one_node_lists_breaks_it() {
+    let mut seen = nodes();
+    seen[1].brokers.push(NodeId(9));
+    assert_eq!(result(seen), InvariantResult::Failed);
+}

@@ -77,7 +77,7 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             command("down"),
             command("up -d")
         )],
-        Problem::TooManyFaults | Problem::IsolatedNode => vec![format!("{} ends all faults", command("net heal"))],
+        Problem::TooManyFaults | Problem::BrokenLink => vec![format!("{} ends all faults", command("net heal"))],
         Problem::NoClientLinks => vec![format!(
             "{}, then {}",
             command("down"),

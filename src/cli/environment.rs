@@ -7,8 +7,8 @@ use nix::unistd::{AccessFlags, access};
 use super::render::ColorChoice;
 use crate::supervisor::{ClusterName, UserDirs, ensure_private};
 
-/// The variable in which `run` passes the name of its cluster to its command.
-pub const RUN_CLUSTER: &str = "CHRONIK_RUN_CLUSTER";
+/// The variable in which each `run` passes the name of its cluster to its command, separated by spaces.
+const RUN_CLUSTERS: &str = "CHRONIK_RUN_CLUSTERS";
 
 /// The user's preference for colour; see <https://no-color.org> and
 /// <https://bixense.com/clicolors>.
@@ -70,7 +70,13 @@ pub fn default_cluster() -> String {
 
 /// Whether this process descends from the `run` command that has created this cluster.
 pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
-    set(RUN_CLUSTER).is_some_and(|name| name == cluster.as_str())
+    set(RUN_CLUSTERS).is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
+}
+
+/// The variable for [`is_cluster_of_run`], with one more cluster.
+pub fn with_cluster_of_run(cluster: &str) -> (&'static str, String) {
+    let outer = set(RUN_CLUSTERS).map(|names| names + " ");
+    (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
 }
 
 /// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`.

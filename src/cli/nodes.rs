@@ -143,7 +143,10 @@ fn act(
 ) -> CommandResult {
     block_on(async {
         let handle = cluster.choose(printer).connect().await?;
-        let acted = handle.act(action, select.clone(), lasting).await?;
+        let starts = matches!(action, NodeAction::Start | NodeAction::Restart);
+        let loss = handle.dir().loss_of_all_data().filter(|_| starts);
+        let mut acted = handle.act(action, select.clone(), lasting).await?;
+        acted.warnings.extend(loss);
         let text = text(action, &acted);
         let data = json!({
             "nodes": acted.nodes,

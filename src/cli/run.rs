@@ -331,7 +331,7 @@ impl Application<'_> {
             ProcessGroup::Ours
         };
         let mut variables = env::variables(&self.spec);
-        variables.push((environment::RUN_CLUSTER, self.spec.name.clone()));
+        variables.push(environment::with_cluster_of_run(&self.spec.name));
         UserCommand::spawn(words, &variables, stdout, group)
             .await
             .map_err(failed)

@@ -87,8 +87,8 @@ pub enum Problem {
     DetachedBroker,
     /// The executable that started the cluster no longer exists.
     MissingProgram,
-    /// A network fault keeps a node from being ready.
-    IsolatedNode,
+    /// A network fault separates two nodes.
+    BrokenLink,
     InvalidFault,
     TooManyFaults,
     NoRelays,

@@ -222,19 +222,6 @@ impl ClusterStatus {
     pub fn has_link_fault(&self) -> bool {
         self.faults.iter().any(|fault| fault.id.is_some())
     }
-
-    /// An error if a node is not ready. It names the network faults as the cause.
-    pub fn require_none_isolated(&self) -> Result<(), ControlError> {
-        let Some(node) = self.nodes.iter().find(|node| !node.is_ready()) else {
-            return Ok(());
-        };
-        let message = format!(
-            "{} of cluster {} is not ready during a network fault",
-            node.name, self.cluster
-        );
-        Err(ControlError::new(ControlErrorCode::Precondition, message)
-            .with_problem(&self.cluster, Problem::IsolatedNode))
-    }
 }
 
 impl NodeView {

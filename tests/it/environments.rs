@@ -81,7 +81,8 @@ fn a_command_that_stops_its_cluster_gets_no_other_one_and_leaves_logs_only_if_it
         passed.contains("passed") && !passed.contains("node.log"),
         "{passed}"
     );
-    let failed = run("chronik-dev down; chronik-dev up -d");
+    let nested = "chronik-dev run --nodes 1 -- chronik-dev up -d --cluster $CHRONIK_CLUSTER";
+    let failed = run(&format!("chronik-dev down; {nested}"));
     for text in ["belongs to `run`", "logs are kept in", "node.log"] {
         assert!(failed.contains(text), "{failed}");
     }

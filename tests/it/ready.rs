@@ -120,16 +120,16 @@ fn a_node_with_slow_links_is_ready() {
 }
 
 #[test]
-fn a_scenario_does_not_begin_while_a_node_is_isolated() {
+fn a_scenario_does_not_begin_while_a_link_is_cut() {
     let user = User::new();
     user.up(&[]);
-    user.ok(&["net", "partition", "1", "2,3"]);
+    user.ok(&["net", "cut", "1..2"]);
     let scenario = ["scenario", "leader-failover", "--cluster", "dev"];
-    user.fails(&scenario, 5, "not ready during a network fault");
+    user.fails(&scenario, 5, "a network fault separates");
 }
 
 #[test]
-fn a_scenario_has_no_verdict_if_its_cluster_is_stopped_meanwhile() {
+fn a_scenario_has_no_verdict_and_injects_no_fault_if_its_cluster_is_replaced_meanwhile() {
     let user = User::new();
     user.up(&[]);
     let mut scenario = user.spawn(&[
@@ -142,9 +142,11 @@ fn a_scenario_has_no_verdict_if_its_cluster_is_stopped_meanwhile() {
     ]);
     let mut steps = scenario.stderr.by_ref().flatten();
     assert!(steps.any(|step| step.contains("load before the fault")));
-    user.ok(&["down"]);
+    user.ok(&["down", "--wipe"]);
+    let before = pids(&user.up(&[]));
     let said: String = steps.collect();
     assert_eq!(scenario.child.wait().unwrap().code(), Some(6), "{said}");
+    assert_eq!(pids(&user.data(&["status"])), before);
 }
 
 #[test]
@@ -156,4 +158,10 @@ fn up_warns_if_the_data_of_all_nodes_is_lost() {
     user.ok(&["down"]);
     std::fs::remove_dir_all(user.cluster().join("node-1/data")).unwrap();
     assert!(talk(&user.run(&["up", "-d"])).contains("starts empty"));
+    for start in [["up", "-d"], ["start", "all"]] {
+        user.ok(&["kill", "all"]);
+        let script = "find data/chronik-dev/clusters/dev/node-1/data -type f -delete";
+        assert!(user.shell(script).status().unwrap().success());
+        assert!(talk(&user.run(&start)).contains("starts empty"));
+    }
 }

@@ -48,8 +48,9 @@ impl SizeChoice {
     after_help = "Example:\n  chronik-dev scenario leader-failover\n  chronik-dev scenario all --report out",
     after_long_help = "\
 By default, each scenario starts a new cluster on free ports and removes it at the end. With
---cluster, it uses a running cluster and heals it at the end. With --bootstrap, scenarios that
-inject no faults run against any Kafka-compatible cluster.
+--cluster, it uses a running cluster and undoes its own faults at the end; the effects of yours
+count for the verdict. With --bootstrap, scenarios that inject no faults run against any
+Kafka-compatible cluster.
 With --fault-commands the others do, too, with the limits of --engine (default: kafka).
 
 Exit codes (the first that applies):

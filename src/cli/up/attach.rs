@@ -35,9 +35,12 @@ pub async fn attach(printer: &Printer, args: &Args, request: &LaunchRequest) -> 
             _ => {}
         }
     }
+    let loss = handle.dir().loss_of_all_data();
     handle.start_all().await?;
     let status = until_ready(&handle, args, deadline).await?;
-    let warnings = not_ready(&status).chain(unmet(request, &status));
+    let warnings = not_ready(&status)
+        .chain(unmet(request, &status))
+        .chain(loss);
     Ok(reached(&status).with_warnings(warnings.collect()))
 }
 

@@ -253,7 +253,7 @@ async fn clean_up(
         warnings.extend(kept.err().map(failed));
     }
     if let Ok(ran) = &result
-        && let Some(cause) = outside_cause(&run, &ran.report)
+        && let Some(cause) = outside_cause(&run, &ran.report).await
     {
         result = Err(cause.into());
     }
@@ -269,15 +269,10 @@ async fn clean_up(
 
 /// The error for a run that did not pass, if its supervisor has ended meanwhile. Or if it only stalled, and
 /// its nodes have no space for more records.
-fn outside_cause(run: &ScenarioRun, report: &RunReport) -> Option<ControlError> {
+async fn outside_cause(run: &ScenarioRun, report: &RunReport) -> Option<ControlError> {
     let is_unsuccessful = matches!(report.conclusion, Conclusion::Fail | Conclusion::Unknown);
-    let dir = run
-        .cluster
-        .handle
-        .as_ref()
-        .filter(|_| is_unsuccessful)?
-        .dir();
-    if !dir.is_locked() {
+    let handle = run.cluster.handle.as_ref().filter(|_| is_unsuccessful)?;
+    if handle.has_stopped().await {
         let message =
             "the cluster's supervisor ended while the scenario ran, so there is no verdict";
         return Some(ControlError::new(ControlErrorCode::NotRunning, message));
@@ -287,7 +282,7 @@ fn outside_cause(run: &ScenarioRun, report: &RunReport) -> Option<ControlError> 
         return None;
     }
     Some(ControlError::unusable_directory(
-        &dir.check_space(defaults::LOW_DISK_SPACE).err()?,
+        &handle.dir().check_space(defaults::LOW_DISK_SPACE).err()?,
     ))
 }
 

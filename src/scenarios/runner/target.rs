@@ -90,14 +90,11 @@ impl RunPlan {
             Target::Fresh(_) => return Ok(()),
             Target::Named(name) => {
                 let handle = ClusterHandle::connect(&self.user_dirs, name).await?;
-                let mut status = handle.nodes().await?;
+                let status = handle.nodes().await?;
                 status.require_all_running()?;
+                handle.require_links(&status).await?;
                 let spec = locate(&self.user_dirs, name)?;
                 register_profiles(&spec, None);
-                if status.has_link_fault() {
-                    handle.confirm_ready(&mut status, &spec.engine).await;
-                    status.require_none_isolated()?;
-                }
                 spec.node_ids()
                     .map(|node| local(spec.advertised_port(node)))
                     .collect()
@@ -142,6 +139,7 @@ impl TargetCluster {
             Target::Fresh(nodes) => Self::fresh(plan, *nodes, recorder).await,
             Target::Named(name) => {
                 let handle = ClusterHandle::connect(&plan.user_dirs, name).await?;
+                let handle = handle.pinned().await?;
                 let status = handle.wait_ready(ANSWER_WITHIN).await?;
                 for node in &status.nodes {
                     note(recorder, node.id, NodeChange::Ready);

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
@@ -51,6 +51,8 @@ pub struct ClusterHandle {
     name: ClusterName,
     dir: ClusterDir,
     user_dirs: UserDirs,
+    /// The process id of the only supervisor that this handle may reach; `None` for any.
+    supervisor: Option<i32>,
 }
 
 /// The stored spec of a cluster, running or not.
@@ -110,9 +112,22 @@ impl ClusterHandle {
             name: name.clone(),
             dir,
             user_dirs: user_dirs.clone(),
+            supervisor: None,
         };
         drop(handle.dial().await?);
         Ok(handle)
+    }
+
+    /// Restricts the handle to the supervisor that runs now. After a restart of the cluster, or if another
+    /// one takes its name, calls fail as for a cluster that is not running.
+    pub async fn pinned(self) -> Result<Self, ControlError> {
+        let supervisor = peer_pid(self.dial().await?.requests.as_ref());
+        Ok(Self { supervisor, ..self })
+    }
+
+    pub async fn has_stopped(&self) -> bool {
+        let dialled = self.dial().await;
+        dialled.is_err_and(|error| error.code == ControlErrorCode::NotRunning)
     }
 
     pub fn dir(&self) -> &ClusterDir {
@@ -248,6 +263,33 @@ impl ClusterHandle {
         }
     }
 
+    /// An error if a network fault keeps one node from reaching another. A slow link is no error.
+    pub async fn require_links(&self, status: &ClusterStatus) -> Result<(), ControlError> {
+        let nodes = status
+            .nodes
+            .iter()
+            .filter(|_| status.has_link_fault())
+            .map(|node| node.id);
+        let links = nodes
+            .clone()
+            .flat_map(|from| nodes.clone().map(move |to| (from, to)));
+        let probes = links
+            .filter(|(from, to)| from != to)
+            .map(async |(from, to)| {
+                self.probe_link(from, to, LINK_WITHIN)
+                    .await
+                    .map_err(|_why| {
+                        let message = format!(
+                            "a network fault separates {from} and {to} of cluster {}",
+                            self.name
+                        );
+                        ControlError::new(ControlErrorCode::Precondition, message)
+                            .with_problem(self.name.as_str(), Problem::BrokenLink)
+                    })
+            });
+        try_join_all(probes).await.map(drop)
+    }
+
     async fn reaches_majority(
         &self,
         from: NodeId,
@@ -359,6 +401,11 @@ impl ClusterHandle {
         let deadline = Instant::now() + CONNECT_WITHIN;
         loop {
             let error = match self.connect_once().await {
+                Ok(stream) if self.supervisor.is_some() && self.supervisor != peer_pid(&stream) => {
+                    return Err(
+                        not_running(&self.name).fact("another supervisor has taken its place")
+                    );
+                }
                 Ok(stream) => return Ok(Connection::new(stream)),
                 Err(error) => error,
             };
@@ -387,6 +434,10 @@ impl ClusterHandle {
         }
         UnixStream::connect(path).await
     }
+}
+
+fn peer_pid(stream: &UnixStream) -> Option<i32> {
+    stream.peer_cred().ok()?.pid()
 }
 
 /// Whether another attempt to connect may succeed a moment later.

@@ -145,7 +145,7 @@ async fn spec_with_ports(
             .err()
             .map(|low| low.to_string()),
     );
-    notices.extend(loss_of_all(dir, &spec));
+    notices.extend(dir.loss_of_all_data());
     let plan = next_ports(&spec, request)?;
     if plan != spec.ports {
         let (from, to) = (spec.ports.0[0].kafka, plan.0[0].kafka);
@@ -241,19 +241,6 @@ fn open_ports(spec: &ClusterSpec) -> Option<String> {
 fn loss_of_one(nodes: usize) -> Option<String> {
     let text = "a cluster of two nodes cannot be used while one of them is down; three nodes can";
     (nodes == 2).then(|| text.to_owned())
-}
-
-/// The notice for a cluster that has lost the data of every node. The nodes cannot tell that from a
-/// first start.
-fn loss_of_all(dir: &ClusterDir, spec: &ClusterSpec) -> Option<String> {
-    let is_empty = spec.node_ids().all(|node| dir.lacks_data(node));
-    let is_lost = dir.formed() && spec.engine.is_own() && is_empty;
-    is_lost.then(|| {
-        format!(
-            "warning: the data of all nodes in {} is lost, so the cluster starts empty",
-            dir.path().display()
-        )
-    })
 }
 
 /// Leases the ports of a stored cluster.

@@ -131,12 +131,18 @@ impl ClusterDir {
         self.node(node).join("data")
     }
 
-    /// Whether the data directory of a node is certainly empty or missing.
-    pub fn lacks_data(&self, node: NodeId) -> bool {
-        match std::fs::read_dir(self.node_data(node)) {
-            Ok(mut files) => files.next().is_none(),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        }
+    /// The warning for a cluster that has lost the data of every node. The nodes cannot tell that from a
+    /// first start.
+    pub fn loss_of_all_data(&self) -> Option<String> {
+        let spec = self.load_spec().ok().flatten()?;
+        let is_empty = spec
+            .node_ids()
+            .all(|node| has_no_files(&self.node_data(node)));
+        let is_lost = self.formed() && spec.engine.is_own() && is_empty;
+        let path = self.path.display();
+        is_lost.then(|| {
+            format!("the data of all nodes in {path} is lost, so the cluster starts empty")
+        })
     }
 
     /// Whether the directory contains our marker, so that it may be deleted.
@@ -294,6 +300,16 @@ impl ClusterDir {
     pub fn open_node_log(&self, node: NodeId) -> Result<File, DirectoryError> {
         let path = self.node_log(node);
         open_log(&path).map_err(io_error("open", &path))
+    }
+}
+
+/// Whether a directory is certainly missing, or contains only directories.
+fn has_no_files(path: &Path) -> bool {
+    match std::fs::read_dir(path) {
+        Ok(mut entries) => {
+            entries.all(|entry| entry.is_ok_and(|entry| has_no_files(&entry.path())))
+        }
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
     }
 }
 

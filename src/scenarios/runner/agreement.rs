@@ -78,8 +78,8 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Checks that all nodes report the same cluster id, and each broker with its port in `known`. Returns
-/// the addresses on other hosts, each with the node that lists it: a broker may have several.
+/// Checks that all views have the same cluster id, no controller but a broker, and each broker with its port
+/// in `known`. Returns the addresses on other hosts, each with the node that lists it: a broker may have several.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,
@@ -89,6 +89,12 @@ pub fn other_addresses(
         let (first, expected) = &views[0];
         if view.cluster_id != expected.cluster_id {
             return Err(format!("{node} and {first} report different cluster ids"));
+        }
+        let is_listed = |id| view.brokers.iter().any(|broker| broker.id == id);
+        if let Some(id) = view.controller.filter(|id| !is_listed(*id)) {
+            return Err(format!(
+                "{node} names {id} as the controller, but not as a broker"
+            ));
         }
         for broker in &view.brokers {
             let Some(known) = known.get(&broker.id) else {
@@ -171,11 +177,12 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_port_or_cluster_id_fails_and_other_hosts_are_returned() {
+    fn a_wrong_port_controller_or_cluster_id_fails_and_other_hosts_are_returned() {
         let known = BTreeMap::from([(ONE, address("127.0.0.1:9092"))]);
         let check = |change: fn(&mut ClusterView)| other_addresses(&views(change), &known);
         assert_eq!(check(|_| ()), Ok(Vec::new()));
         assert!(check(|view| view.cluster_id = None).is_err());
+        assert!(check(|view| view.controller = Some(NodeId(77))).is_err());
         assert!(check(|view| view.brokers[0].addr = Some(address("127.0.0.1:1"))).is_err());
         let host = check(|view| view.brokers[0].addr = Some(address("127.0.0.2:9092")));
         assert_eq!(host, Ok(vec![(NodeId(2), address("127.0.0.2:9092"))]));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::agreement::check_same_topic;
+use super::agreement::{check_same_topic, other_addresses};
 use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
 use crate::model::NodeId;
@@ -68,7 +68,7 @@ impl ScenarioRun {
                         return Err(format!("{node} describes {topic} in two ways"));
                     }
                 }
-                Ok(())
+                other_addresses(&[all, one].concat(), &self.context.brokers).map(drop)
             },
         )
         .await

@@ -5,6 +5,7 @@
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Lines, Seek, Write};
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio};
@@ -210,12 +211,23 @@ pub(crate) fn talk(output: &Output) -> String {
     )
 }
 
-/// Returns a new port base at each call, below the ephemeral port range.
+/// Returns a new port base at each call, below the ephemeral port range. The ports of its first three
+/// nodes are free: the clusters of other tests, such as those with random ports, are in the same range.
 pub(crate) fn base() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let turn = u32::from(NEXT.fetch_add(1, Ordering::Relaxed));
-    let base = 16_000 + (std::process::id() * 61 + turn * 407) % 12_000;
-    base.to_string()
+    let is_free = |port| TcpListener::bind(format!("127.0.0.1:{port}")).is_ok();
+    let mut bases = std::iter::repeat_with(|| {
+        let turn = u32::from(NEXT.fetch_add(1, Ordering::Relaxed));
+        16_000 + (std::process::id() * 61 + turn * 407) % 12_000
+    })
+    .take(100);
+    let ports = |base: u32| {
+        [0, 100, 200]
+            .into_iter()
+            .flat_map(move |node| base + node..base + node + 4)
+    };
+    let base = bases.find(|base| ports(*base).all(is_free));
+    base.expect("no port base is free").to_string()
 }
 
 /// The pids of the nodes in the output of `status`.

@@ -1,7 +1,7 @@
 //! A naive checker with a few lines for each invariant and quadratic time. It must agree with the
 //! real checker on randomly changed histories.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, Strategy, any, prop_assert_eq, proptest};
@@ -337,16 +337,18 @@ impl<'a> Naive<'a> {
             .count()
     }
 
-    /// Whether the last record below a high watermark was sent after the response.
+    /// Whether a record below a high watermark was sent after the response.
     fn covers_unsent(&self, read: &Read, high_watermark: i64) -> bool {
         let below = self
             .seen
             .iter()
-            .rev()
-            .filter(|s| s.partition == read.partition && s.offset < high_watermark);
-        let last = below.max_by_key(|seen| seen.offset);
-        let first = last.and_then(|last| self.attempts_of(last.value).first().copied());
-        first.is_some_and(|first| first.sent > read.answered)
+            .filter(|seen| seen.partition == read.partition && seen.offset < high_watermark);
+        // The first value that was seen at an offset counts.
+        let values: BTreeMap<_, _> = below.rev().map(|seen| (seen.offset, seen.value)).collect();
+        let mut firsts = values
+            .into_values()
+            .filter_map(|value| self.attempts_of(value).first().copied());
+        firsts.any(|first| first.sent > read.answered)
     }
 
     fn two_leaders(&self) -> bool {

@@ -78,7 +78,7 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Checks that all views have the same cluster id, no controller but a broker, and each broker with its port
+/// Checks that all views have the same cluster id, a broker as the controller, and each broker with its port
 /// in `known`. Returns the addresses on other hosts, each with the node that lists it: a broker may have several.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
@@ -90,10 +90,10 @@ pub fn other_addresses(
         if view.cluster_id != expected.cluster_id {
             return Err(format!("{node} and {first} report different cluster ids"));
         }
-        let is_listed = |id| view.brokers.iter().any(|broker| broker.id == id);
-        if let Some(id) = view.controller.filter(|id| !is_listed(*id)) {
+        let mut brokers = view.brokers.iter();
+        if !brokers.any(|broker| Some(broker.id) == view.controller) {
             return Err(format!(
-                "{node} names {id} as the controller, but not as a broker"
+                "{node} names none of its brokers as the controller"
             ));
         }
         for broker in &view.brokers {
@@ -182,6 +182,7 @@ mod tests {
         let check = |change: fn(&mut ClusterView)| other_addresses(&views(change), &known);
         assert_eq!(check(|_| ()), Ok(Vec::new()));
         assert!(check(|view| view.cluster_id = None).is_err());
+        assert!(check(|view| view.controller = None).is_err());
         assert!(check(|view| view.controller = Some(NodeId(77))).is_err());
         assert!(check(|view| view.brokers[0].addr = Some(address("127.0.0.1:1"))).is_err());
         let host = check(|view| view.brokers[0].addr = Some(address("127.0.0.2:9092")));

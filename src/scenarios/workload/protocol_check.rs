@@ -5,7 +5,7 @@
 //! again from the beginning if OffsetFetch leaves a partition out.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Once, OnceLock};
 
 use kafka_protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, MetadataRequest, MetadataResponse, OffsetFetchRequest,
@@ -38,6 +38,7 @@ pub fn check_responses(recorder: &Recorder, brokers: &Brokers) {
     let check = Arc::new(ProtocolCheck {
         recorder: recorder.clone(),
         first: Once::new(),
+        cluster_id: OnceLock::new(),
     });
     for addr in brokers.values() {
         set_observer(*addr, check.clone());
@@ -48,6 +49,7 @@ pub fn check_responses(recorder: &Recorder, brokers: &Brokers) {
 struct ProtocolCheck {
     recorder: Recorder,
     first: Once,
+    cluster_id: OnceLock<String>,
 }
 
 impl ResponseObserver for ProtocolCheck {
@@ -57,7 +59,11 @@ impl ResponseObserver for ProtocolCheck {
         request: &RequestKind,
         result: Result<&ResponseKind, &ClientError>,
     ) {
-        let error = match result.map(|response| check(request, response)) {
+        let checked = result.map(|response| {
+            check(request, response)?;
+            check_cluster_id(&self.cluster_id, response)
+        });
+        let error = match checked {
             Ok(Err(why)) => ClientError::malformed(broker, why).to_string(),
             Err(error @ ClientError::Malformed { .. }) => error.to_string(),
             Ok(Ok(())) | Err(_) => return,
@@ -68,6 +74,24 @@ impl ResponseObserver for ProtocolCheck {
         };
         self.first.call_once(record);
     }
+}
+
+/// The first Metadata response sets `known`. Apache Kafka's cluster id never changes (KIP-78).
+fn check_cluster_id(known: &OnceLock<String>, response: &ResponseKind) -> Result<(), String> {
+    let ResponseKind::Metadata(MetadataResponse {
+        cluster_id: Some(id),
+        ..
+    }) = response
+    else {
+        return Ok(());
+    };
+    let first = known.get_or_init(|| id.to_string());
+    if first == id.as_str() {
+        return Ok(());
+    }
+    Err(format!(
+        "Metadata has the cluster id {id}, but an earlier one had {first}"
+    ))
 }
 
 fn check(request: &RequestKind, response: &ResponseKind) -> Result<(), String> {
@@ -340,5 +364,17 @@ mod tests {
         for wrong in [&[][..], &["t", "t"], &["t", "u"]] {
             assert!(listed(wrong).is_some(), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn the_cluster_id_does_not_change() {
+        let known = OnceLock::new();
+        let is_valid = |id: Option<&'static str>| {
+            let response =
+                MetadataResponse::default().with_cluster_id(id.map(StrBytes::from_static_str));
+            check_cluster_id(&known, &response.into()).is_ok()
+        };
+        let ids = [None, Some("a"), Some("a"), Some("b")];
+        assert_eq!(ids.map(is_valid), [true, true, true, false]);
     }
 }

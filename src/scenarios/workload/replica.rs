@@ -115,8 +115,8 @@ impl Replica<'_> {
         Ok(self.end_in(&data, sent))
     }
 
-    /// Checks and describes the error of a fetch at `offset`. `served_end` is the offset up to which the same
-    /// connection has returned records. Unless records may expire or be lost, the log has all offsets up to
+    /// Checks and describes the error of a fetch at `offset`. `served_end` is the offset up to which the
+    /// replica has returned records. Unless records may expire or be lost, the log has all offsets up to
     /// that one, so `OFFSET_OUT_OF_RANGE` fails the run: a real consumer would reset its position.
     fn check_fetch_error(self, offset: i64, served_end: i64, code: ErrorCode) -> String {
         let recorder = &self.context.recorder;
@@ -154,7 +154,7 @@ struct ReplicaReadState {
     found: ReplicaRead,
     isolation_level: i8,
     connection: Option<Connection>,
-    /// The offset up to which `connection` has returned records.
+    /// The offset up to which the replica has returned records.
     served_end: i64,
     last: String,
     out_of_range: bool,
@@ -222,9 +222,6 @@ impl ReplicaReadState {
 
     /// Sends one fetch and adds its records to those found.
     async fn step(&mut self, replica: Replica<'_>) -> Result<LogEnd, String> {
-        if self.connection.is_none() {
-            self.served_end = 0;
-        }
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => dial(replica.context, replica.node).await?,

@@ -32,8 +32,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Adds a member to each running group, and waits until it has joined.
-    pub async fn add_new_members(&mut self) -> Result<(), ScenarioError> {
+    /// Adds a member to each running group, and starts new clients. The waits for both run at the same
+    /// time, because a dead coordinator makes each of them last until its deadline.
+    pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         let (context, topics) = (&self.context, &self.topics);
         let add = |load: &mut Workload| load.rebalance(context, &topics[load.topic as usize]);
         let joined: Vec<_> = self.workloads.iter_mut().filter_map(add).collect();
@@ -43,11 +44,14 @@ impl ScenarioRun {
                 .then_some(())
                 .ok_or_else(|| String::from("it has no assignment"))
         });
-        self.expect_in_time(waited.await)
+        let (started, waited) = tokio::join!(self.new_clients_start(), waited);
+        started?;
+        self.expect_in_time(waited)?;
+        self.add_new_producers().await
     }
 
     /// Adds producers with new ids to the load on the first topic.
-    pub async fn add_new_producers(&mut self) -> Result<(), ScenarioError> {
+    async fn add_new_producers(&mut self) -> Result<(), ScenarioError> {
         let topic = self.topics[0].clone();
         let started = self.load(&topic, LoadProfile::NewProducers).await;
         if started.is_ok() {

@@ -215,9 +215,7 @@ impl ScenarioRun {
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
         self.all_healed();
         self.phase(Phase::After, true);
-        self.new_clients_start().await?;
-        self.add_new_producers().await?;
-        self.add_new_members().await?;
+        self.add_new_clients().await?;
         self.acks("load after healing").await?;
         self.run_final_checks().await
     }

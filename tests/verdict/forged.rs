@@ -4,8 +4,8 @@ use chronik_dev::model::NodeId;
 use chronik_dev::scenarios::Invariant;
 use chronik_dev::scenarios::checker::{InvariantResult, Verdict, check_history};
 use chronik_dev::scenarios::history::{
-    ClientKind, CommitOutcome, History, Micros, ProduceOutcome, ReadAnswer, Records, StableRead,
-    TopicPartition, Transaction, TransactionOutcome, ValueId,
+    ClientKind, ClientSpan, CommitOutcome, History, LoadClient, Micros, ProduceOutcome, ReadAnswer,
+    Records, StableRead, TopicPartition, Transaction, TransactionOutcome, ValueId,
 };
 
 use crate::runs::history;
@@ -338,5 +338,22 @@ fn a_history_from_before_the_check_of_progress_is_inconclusive() {
     is_inconclusive("leader-failover", "clients are served", |history| {
         history.header.limits = None;
         history.spans.clear();
+    });
+}
+
+/// A lower high watermark is legal while an ack is under way, so the last poll has to follow the load.
+#[test]
+fn the_last_poll_of_the_high_watermark_must_cover_the_last_ack() {
+    fails("leader-failover", Invariant::HighWatermark, |history| {
+        let is_consumer = |span: &&ClientSpan| matches!(span.client, LoadClient::Consumer(_));
+        let consumer_ended = history.spans.iter().find(is_consumer).unwrap().ended;
+        let mut polls = history.reads.iter_mut().rev();
+        let last = polls.find(|read| read.partition == ORDERS && read.offset == 0);
+        let last = last.unwrap();
+        assert!(last.sent >= consumer_ended, "{last:?}");
+        let ReadAnswer::Records { high_watermark, .. } = &mut last.answer else {
+            panic!("{last:?}");
+        };
+        *high_watermark -= 1;
     });
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchResponse;
+use tokio::sync::watch;
 
 use super::contents::{Bounds, fetched, last_stable_lag, read};
 use super::route::{BrokerRotation, RETRY_PAUSE};
@@ -81,19 +82,27 @@ impl Cursor {
         }
     }
 
-    /// Polls the high watermark of the partition.
+    /// Polls the high watermark of the partition. The last poll is sent after `stop` is set, so its
+    /// response must cover the last ack.
     ///
     /// Each fetch reads from offset 0. If the high watermark went back, a fetch at the log end
     /// would only return `OFFSET_NOT_AVAILABLE` (KIP-392) and not show the lower high watermark.
-    pub async fn poll_high_watermark(mut self, client: ClientId) {
+    pub async fn poll_high_watermark(mut self, client: ClientId, mut stop: watch::Receiver<bool>) {
         let mut ticks = tokio::time::interval(POLL_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         for number in 0.. {
-            ticks.tick().await;
+            let is_last = tokio::select! {
+                biased;
+                _stopped = stop.wait_for(|is_stopped| *is_stopped) => true,
+                _tick = ticks.tick() => false,
+            };
             let assignment = AssignmentId::Own(number);
             self.position = 0;
             self.step(&ReaderIdentity { client, assignment }, SMALL_FETCH)
                 .await;
+            if is_last {
+                return;
+            }
         }
     }
 

@@ -156,9 +156,10 @@ pub struct Workload {
     load: watch::Sender<LoadState>,
     producers: JoinSet<()>,
     consumers: JoinSet<()>,
+    pollers: JoinSet<()>,
     members: JoinSet<()>,
     keep_open: watch::Sender<KeepOpen>,
-    /// Makes the members leave their consumer group.
+    /// Makes the members leave their consumer group, and the pollers send their last fetch.
     stop: watch::Sender<bool>,
     rejoin: watch::Sender<()>,
     spans: ClientSpans,
@@ -172,6 +173,7 @@ impl Workload {
             load: watch::Sender::new(LoadState::Off),
             producers: JoinSet::new(),
             consumers: JoinSet::new(),
+            pollers: JoinSet::new(),
             members: JoinSet::new(),
             keep_open: watch::Sender::new(KeepOpen::No),
             stop: watch::Sender::new(false),
@@ -392,7 +394,9 @@ impl Workload {
             self.spans
                 .add_consumer(LoadClient::Consumer(reader), partition);
             self.consumers.spawn(cursor().read_on(reader));
-            self.consumers.spawn(cursor().poll_high_watermark(poller));
+            let stop = self.stop.subscribe();
+            self.pollers
+                .spawn(cursor().poll_high_watermark(poller, stop));
         }
     }
 
@@ -458,7 +462,9 @@ impl Workload {
         self.stop.send_replace(true);
         // Give the members time to leave their consumer group. Each of their waits is shorter than
         // this, or is interrupted by `stop`.
-        drop(tokio::time::timeout(ANSWER_WITHIN, join(&mut self.members)).await);
+        let ended = async { tokio::join!(join(&mut self.members), join(&mut self.pollers)) };
+        drop(tokio::time::timeout(ANSWER_WITHIN, ended).await);
+        abort(&mut self.pollers).await;
         abort(&mut self.members).await;
     }
 }

@@ -63,6 +63,7 @@ fn a_clean_start_and_a_failover_pass_with_sound_counts() {
     for none in ["lost", "duplicated", "reordered"] {
         assert_eq!(counts[none], 0, "{counts}");
     }
+    assert!(!user.path("report/history.jsonl").exists());
     let history = user.path("report/leader-failover/run-1/history.jsonl");
     let again = user.run(&["verify", history.to_str().unwrap()]);
     let code = i32::from(ran[1]["verdict"] != "pass");

@@ -35,9 +35,12 @@ pub fn write(dir: &Path, report: &Report) -> io::Result<()> {
     replace(&dir.join("report.json"), &json)?;
     replace(&dir.join("junit.xml"), &junit(report))?;
     replace(&dir.join("report.html"), &html(report))?;
-    match only_run(report).and_then(|run| run.kept.as_ref()) {
-        Some(kept) => link(&kept.join("history.jsonl"), &dir.join("history.jsonl")),
-        None => Ok(()),
+    let history = dir.join("history.jsonl");
+    match only_run(report).map(|run| &run.kept) {
+        Some(Some(kept)) => link(&kept.join("history.jsonl"), &history),
+        Some(None) => Ok(()),
+        // The history of the first run would pass `verify`, whatever became of the others.
+        None => remove(&history),
     }
 }
 
@@ -52,11 +55,15 @@ fn link(file: &Path, name: &Path) -> io::Result<()> {
     if !file.is_file() {
         return Ok(());
     }
-    match std::fs::remove_file(name) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    remove(name)?;
     std::fs::hard_link(file, name).or_else(|_other_device| copy_file(file, name))
+}
+
+fn remove(file: &Path) -> io::Result<()> {
+    match std::fs::remove_file(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }
 
 /// The directory of a run. The runs of a scenario are numbered from 1.

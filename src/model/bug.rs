@@ -52,6 +52,8 @@ pub enum Bug {
     OffsetHasFutureEpoch,
     /// A group with two members takes no third one.
     GroupTakesNoNewMember,
+    /// In a group with three members, Heartbeat does not report a rebalance.
+    HeartbeatHidesRebalance,
     /// While a node is down, Metadata lists no broker.
     BrokersVanish,
     /// A restarted node lists every broker with the next higher port.

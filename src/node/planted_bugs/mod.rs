@@ -233,6 +233,11 @@ pub fn is_group_full(members: usize) -> bool {
     planted(Bug::GroupTakesNoNewMember) && members >= 2
 }
 
+/// Bug `heartbeat-hides-rebalance`: whether a group with this number of members keeps a rebalance secret.
+pub fn hides_rebalance(members: usize) -> bool {
+    planted(Bug::HeartbeatHidesRebalance) && members >= 3
+}
+
 /// Bug `brokers-vanish`: whether a metadata response lists no broker, if `live` nodes are not down.
 pub fn hides_brokers(spec: &NodeSpec, live: usize) -> bool {
     planted(Bug::BrokersVanish) && live <= spec.peers.len()

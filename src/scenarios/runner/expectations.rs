@@ -2,6 +2,8 @@
 //! check of progress.
 
 use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{try_join, try_join_all};
@@ -75,9 +77,10 @@ impl ScenarioRun {
         self.expect(what, acked.map_or(Ok(()), Err));
     }
 
-    /// Expects that a new producer gets its id from each broker, and that a new group can start, within
-    /// the limit of a group's gap. The running clients need neither.
-    pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
+    /// Expects that a new producer gets its id from each broker, that a new group can start, and that the new
+    /// members of running groups get their assignments, within the limit of a group's gap. The running clients
+    /// need none of this. All wait at once, because a dead coordinator makes each wait last until its deadline.
+    pub async fn new_clients_start(&self, joined: &[Arc<AtomicBool>]) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());
         let topics = self.topics_left();
@@ -97,8 +100,20 @@ impl ScenarioRun {
                 .await
                 .map(|(producer, group)| producer.max(group))
         });
-        let started = match try_join_all(start).await {
-            Ok(times) => times.into_iter().fold(since, Micros::max),
+        let members = until(
+            "a new member joins the running group",
+            self.limit(),
+            async || {
+                let have_joined = joined.iter().all(|flag| flag.load(Ordering::Relaxed));
+                let why = || String::from("the new member of the running group has no assignment");
+                have_joined
+                    .then(|| self.now())
+                    .ok_or_else(why)
+                    .inspect_err(note)
+            },
+        );
+        let started = match try_join(try_join_all(start), members).await {
+            Ok((times, joined)) => times.into_iter().fold(joined, Micros::max),
             Err(late) => return self.expect_in_time(Err(late)),
         };
         let limits = recorder.with_history(|history| history.header.limits);

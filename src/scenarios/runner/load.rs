@@ -1,13 +1,12 @@
 //! Starts and ends the load. A load ends only when its clients have been served: producers have their
 //! acks, consumers have read all records, and groups have committed them.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::{ScenarioError, until, until_now};
+use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
 use crate::scenarios::metrics::{OffsetAtTime, available, is_down, reached};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, Workload};
@@ -32,21 +31,12 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Adds a member to each running group, and starts new clients. The waits for both run at the same
-    /// time, because a dead coordinator makes each of them last until its deadline.
+    /// Adds a member to each running group, and starts new clients.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         let (context, topics) = (&self.context, &self.topics);
         let add = |load: &mut Workload| load.rebalance(context, &topics[load.topic as usize]);
         let joined: Vec<_> = self.workloads.iter_mut().filter_map(add).collect();
-        let waited = until_now("a new member joins the running group", self.limit(), || {
-            let have_joined = joined.iter().all(|flag| flag.load(Ordering::Relaxed));
-            have_joined
-                .then_some(())
-                .ok_or_else(|| String::from("it has no assignment"))
-        });
-        let (started, waited) = tokio::join!(self.new_clients_start(), waited);
-        started?;
-        self.expect_in_time(waited)?;
+        self.new_clients_start(&joined).await?;
         self.add_new_producers().await
     }
 

@@ -54,8 +54,6 @@ pub struct Member {
     context: RunContext,
     topic: LoadTopic,
     stop: watch::Receiver<bool>,
-    /// Changes when the member has to join again, although the coordinator has not asked for it.
-    rejoin: watch::Receiver<()>,
     membership: Membership,
     /// The last generation and the positions reached in it. If the coordinator was lost and the
     /// generation is still the same afterwards, the member continues from these positions.
@@ -100,19 +98,13 @@ impl From<MembershipError> for NextAction {
 }
 
 impl Member {
-    pub fn new(
-        context: &RunContext,
-        topic: &LoadTopic,
-        stop: watch::Receiver<bool>,
-        rejoin: watch::Receiver<()>,
-    ) -> Self {
+    pub fn new(context: &RunContext, topic: &LoadTopic, stop: watch::Receiver<bool>) -> Self {
         Self {
             client: context.recorder.next_client(),
             group: Arc::from(group_of(topic)),
             context: context.clone(),
             topic: topic.clone(),
             stop,
-            rejoin,
             membership: Membership::default(),
             last: (-1, BTreeMap::new()),
             interrupted_at: None,
@@ -185,7 +177,6 @@ impl Member {
         if self.interrupted_at.take() == Some(member.coordinator()) {
             return Ok(self.last.1.keys().copied().collect());
         }
-        self.rejoin.mark_unchanged();
         member.join(&self.topic.name).await
     }
 
@@ -219,9 +210,6 @@ impl Member {
         let mut committed = BTreeMap::new();
         let mut last_heartbeat = Instant::now();
         while !*self.stop.borrow() {
-            if self.rejoin.has_changed().unwrap_or(false) {
-                return NextAction::Join;
-            }
             for cursor in &mut *cursors {
                 cursor.step(reader, FETCH).await;
             }

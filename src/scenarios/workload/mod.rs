@@ -161,7 +161,6 @@ pub struct Workload {
     keep_open: watch::Sender<KeepOpen>,
     /// Makes the members leave their consumer group, and the pollers send their last fetch.
     stop: watch::Sender<bool>,
-    rejoin: watch::Sender<()>,
     spans: ClientSpans,
 }
 
@@ -177,7 +176,6 @@ impl Workload {
             members: JoinSet::new(),
             keep_open: watch::Sender::new(KeepOpen::No),
             stop: watch::Sender::new(false),
-            rejoin: watch::Sender::new(()),
             spans: ClientSpans::new(&context.recorder),
         }
     }
@@ -373,12 +371,7 @@ impl Workload {
     }
 
     fn add_member(&mut self, context: &RunContext, topic: &LoadTopic) -> Arc<AtomicBool> {
-        let member = Member::new(
-            context,
-            topic,
-            self.stop.subscribe(),
-            self.rejoin.subscribe(),
-        );
+        let member = Member::new(context, topic, self.stop.subscribe());
         let has_joined = Arc::clone(&member.has_joined);
         self.members.spawn(member.run());
         has_joined
@@ -411,14 +404,13 @@ impl Workload {
         self.keep_open.send_replace(KeepOpen::Requested);
     }
 
-    /// Adds a member to the group, and makes the others join again. The result becomes true when the new
-    /// member has joined; `None` without a group.
+    /// Adds a member to the group. The others learn of it from their heartbeats. The result becomes true when
+    /// the new member has its assignment; it is `None` if this load has no group.
     pub fn rebalance(
         &mut self,
         context: &RunContext,
         topic: &LoadTopic,
     ) -> Option<Arc<AtomicBool>> {
-        self.rejoin.send_replace(());
         (!self.members.is_empty()).then(|| self.add_member(context, topic))
     }
 

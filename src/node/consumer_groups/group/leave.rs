@@ -3,6 +3,7 @@
 use kafka_protocol::ResponseError;
 
 use super::{ConsumerGroup, Effects, EventTime, State};
+use crate::node::planted_bugs;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeavingMember {
@@ -30,6 +31,7 @@ impl ConsumerGroup {
         self.member_mut(member_id).renew_session(now.at);
         match self.state {
             State::Empty | State::Dead => Err(ResponseError::UnknownMemberId),
+            State::Preparing(_) if planted_bugs::hides_rebalance(self.members.len()) => Ok(()),
             State::Preparing(_) => Err(ResponseError::RebalanceInProgress),
             State::Completing { .. } | State::Stable { .. } => Ok(()),
         }

@@ -54,6 +54,8 @@ pub enum Bug {
     GroupTakesNoNewMember,
     /// In a group with three members, Heartbeat does not report a rebalance.
     HeartbeatHidesRebalance,
+    /// In a group with three members, Heartbeat always reports a rebalance.
+    RebalanceNeverEnds,
     /// While a node is down, Metadata lists no broker.
     BrokersVanish,
     /// A restarted node lists every broker with the next higher port.

@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 57] = [
+const TABLE: [Row; 58] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 1),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -51,6 +51,7 @@ const TABLE: [Row; 57] = [
     Row("offset-has-future-epoch", "leader-failover", Invariant::Expectations, 1),
     Row("group-takes-no-new-member", "leader-failover", Invariant::Expectations, 1),
     Row("heartbeat-hides-rebalance", "leader-failover", Invariant::Expectations, 1),
+    Row("rebalance-never-ends", "leader-failover", Invariant::Expectations, 1),
     Row("brokers-vanish", "leader-failover", Invariant::Progress, 1),
     Row("wrong-port-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
     Row("wrong-port-by-name", "leader-failover", Invariant::Expectations, 1),

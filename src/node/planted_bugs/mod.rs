@@ -238,6 +238,11 @@ pub fn hides_rebalance(members: usize) -> bool {
     planted(Bug::HeartbeatHidesRebalance) && members >= 3
 }
 
+/// Bug `rebalance-never-ends`: whether a stable group with this number of members reports a rebalance.
+pub fn invents_rebalance(members: usize) -> bool {
+    planted(Bug::RebalanceNeverEnds) && members >= 3
+}
+
 /// Bug `brokers-vanish`: whether a metadata response lists no broker, if `live` nodes are not down.
 pub fn hides_brokers(spec: &NodeSpec, live: usize) -> bool {
     planted(Bug::BrokersVanish) && live <= spec.peers.len()

@@ -2,24 +2,23 @@
 //! check of progress.
 
 use std::cell::RefCell;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{try_join, try_join_all};
 
 use super::scenario_run::ScenarioRun;
 use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
     ProduceAttempt, TopicPartition, extension, millis,
 };
-use crate::scenarios::workload::{NewGroup, Recorder, identity_from};
+use crate::scenarios::workload::{NewGroup, Recorder, Workload, identity_from};
 
 /// Records sent up to this time after a fault may still be acked without failing
 /// [`ScenarioRun::expect_no_acks`].
 pub const IN_FLIGHT: Duration = Duration::from_millis(100);
+const UNSETTLED: &str = "the running group has not ended its rebalance with all members";
 
 impl ScenarioRun {
     /// Records whether an expectation was met.
@@ -77,14 +76,17 @@ impl ScenarioRun {
         self.expect(what, acked.map_or(Ok(()), Err));
     }
 
-    /// Expects that a new producer gets its id from each broker, that a new group can start, and that the new
-    /// members of running groups get their assignments, within the limit of a group's gap. The running clients
-    /// need none of this. All wait at once, because a dead coordinator makes each wait last until its deadline.
-    pub async fn new_clients_start(&self, joined: &[Arc<AtomicBool>]) -> Result<(), ScenarioError> {
+    /// Expects that a new producer gets its id from each broker, that a new group can start, and that the
+    /// running groups end their rebalances, within the limit of a group's gap. All wait at once, because a dead
+    /// coordinator makes each wait last until its deadline.
+    pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());
         let topics = self.topics_left();
-        let (what, last) = ("new clients start", RefCell::new(String::new()));
+        let (what, last) = (
+            "new clients start",
+            RefCell::new(String::from("a request was slow")),
+        );
         let note = |why: &String| last.borrow_mut().clone_from(why);
         let start = brokers.values().map(async |addr| {
             let producer = until(what, self.limit(), async || {
@@ -100,20 +102,12 @@ impl ScenarioRun {
                 .await
                 .map(|(producer, group)| producer.max(group))
         });
-        let members = until(
-            "a new member joins the running group",
-            self.limit(),
-            async || {
-                let have_joined = joined.iter().all(|flag| flag.load(Ordering::Relaxed));
-                let why = || String::from("the new member of the running group has no assignment");
-                have_joined
-                    .then(|| self.now())
-                    .ok_or_else(why)
-                    .inspect_err(note)
-            },
-        );
-        let started = match try_join(try_join_all(start), members).await {
-            Ok((times, joined)) => times.into_iter().fold(joined, Micros::max),
+        let started = match try_join(try_join_all(start), self.groups_settle()).await {
+            Ok((times, settled)) if times.iter().all(|time| *time < settled) => {
+                last.replace(String::from(UNSETTLED));
+                settled
+            }
+            Ok((times, _settled)) => times.into_iter().fold(since, Micros::max),
             Err(late) => return self.expect_in_time(Err(late)),
         };
         let limits = recorder.with_history(|history| history.header.limits);
@@ -134,6 +128,17 @@ impl ScenarioRun {
             self.expect(what, (took <= extended).then_some(()).ok_or(why));
         }
         Ok(())
+    }
+
+    /// Waits until the running groups have ended their rebalances, and returns that time.
+    async fn groups_settle(&self) -> Result<Micros, ScenarioError> {
+        until_now("a new member joins the running group", self.limit(), || {
+            let are_settled = self.workloads.iter().all(Workload::is_group_settled);
+            are_settled
+                .then(|| self.now())
+                .ok_or_else(|| String::from(UNSETTLED))
+        })
+        .await
     }
 
     /// The limit of a wait from `since` until now, extended by this machine's delays.

@@ -33,10 +33,10 @@ impl ScenarioRun {
 
     /// Adds a member to each running group, and starts new clients.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
-        let (context, topics) = (&self.context, &self.topics);
-        let add = |load: &mut Workload| load.rebalance(context, &topics[load.topic as usize]);
-        let joined: Vec<_> = self.workloads.iter_mut().filter_map(add).collect();
-        self.new_clients_start(&joined).await?;
+        for load in &mut self.workloads {
+            load.rebalance(&self.context, &self.topics[load.topic as usize]);
+        }
+        self.new_clients_start().await?;
         self.add_new_producers().await
     }
 

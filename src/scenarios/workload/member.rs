@@ -11,7 +11,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::OffsetCommitResponse;
@@ -62,8 +61,8 @@ pub struct Member {
     interrupted_at: Option<NodeId>,
     attempts: usize,
     has_left: bool,
-    /// Becomes true when the member first gets an assignment.
-    pub has_joined: Arc<AtomicBool>,
+    /// The last generation in which a heartbeat has succeeded.
+    pub settled_in: watch::Sender<Option<i32>>,
 }
 
 /// Records a member that did not leave, also if its task is aborted.
@@ -110,7 +109,7 @@ impl Member {
             interrupted_at: None,
             attempts: 0,
             has_left: false,
-            has_joined: Arc::default(),
+            settled_in: watch::Sender::new(None),
         }
     }
 
@@ -159,10 +158,7 @@ impl Member {
                 joined = self.join(member) => joined,
             };
             let next = match joined {
-                Ok(partitions) => {
-                    self.has_joined.store(true, Ordering::Relaxed);
-                    self.read(member, partitions).await
-                }
+                Ok(partitions) => self.read(member, partitions).await,
                 Err(error) => error.into(),
             };
             if next != NextAction::Join {
@@ -208,7 +204,7 @@ impl Member {
     ) -> NextAction {
         // The start positions are committed, too: the commit before a rejoin may have failed.
         let mut committed = BTreeMap::new();
-        let mut last_heartbeat = Instant::now();
+        let mut next_heartbeat = Instant::now();
         while !*self.stop.borrow() {
             for cursor in &mut *cursors {
                 cursor.step(reader, FETCH).await;
@@ -216,8 +212,8 @@ impl Member {
             if cursors.is_empty() {
                 tokio::time::sleep(FETCH.wait).await;
             }
-            if last_heartbeat.elapsed() >= HEARTBEAT_EVERY {
-                last_heartbeat = Instant::now();
+            if Instant::now() >= next_heartbeat {
+                next_heartbeat = Instant::now() + HEARTBEAT_EVERY;
                 if let Err(next) = self.keep_up(member, cursors, &mut committed).await {
                     return next;
                 }
@@ -275,8 +271,12 @@ impl Member {
         committed: &mut BTreeMap<u32, i64>,
     ) -> Result<(), NextAction> {
         let heartbeat = member.heartbeat().await;
-        if let Err(MembershipError::Seek(_)) = heartbeat {
-            return Err(NextAction::Find);
+        match heartbeat {
+            Ok(()) => {
+                self.settled_in.send_replace(Some(member.who().generation));
+            }
+            Err(MembershipError::Seek(_)) => return Err(NextAction::Find),
+            Err(_) => {}
         }
         // Also commit when a rebalance has begun: the generation is still valid then.
         let moved: BTreeMap<u32, i64> = positions(cursors)

@@ -34,7 +34,7 @@ mod window;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
@@ -158,6 +158,7 @@ pub struct Workload {
     consumers: JoinSet<()>,
     pollers: JoinSet<()>,
     members: JoinSet<()>,
+    generations: Vec<watch::Receiver<Option<i32>>>,
     keep_open: watch::Sender<KeepOpen>,
     /// Makes the members leave their consumer group, and the pollers send their last fetch.
     stop: watch::Sender<bool>,
@@ -174,6 +175,7 @@ impl Workload {
             consumers: JoinSet::new(),
             pollers: JoinSet::new(),
             members: JoinSet::new(),
+            generations: Vec::new(),
             keep_open: watch::Sender::new(KeepOpen::No),
             stop: watch::Sender::new(false),
             spans: ClientSpans::new(&context.recorder),
@@ -370,11 +372,10 @@ impl Workload {
         self.spans.add_group(topic);
     }
 
-    fn add_member(&mut self, context: &RunContext, topic: &LoadTopic) -> Arc<AtomicBool> {
+    fn add_member(&mut self, context: &RunContext, topic: &LoadTopic) {
         let member = Member::new(context, topic, self.stop.subscribe());
-        let has_joined = Arc::clone(&member.has_joined);
+        self.generations.push(member.settled_in.subscribe());
         self.members.spawn(member.run());
-        has_joined
     }
 
     fn add_consumers(&mut self, context: &RunContext, topic: &LoadTopic) {
@@ -404,14 +405,18 @@ impl Workload {
         self.keep_open.send_replace(KeepOpen::Requested);
     }
 
-    /// Adds a member to the group. The others learn of it from their heartbeats. The result becomes true when
-    /// the new member has its assignment; it is `None` if this load has no group.
-    pub fn rebalance(
-        &mut self,
-        context: &RunContext,
-        topic: &LoadTopic,
-    ) -> Option<Arc<AtomicBool>> {
-        (!self.members.is_empty()).then(|| self.add_member(context, topic))
+    /// Adds a member to the group, if this load has one. The others learn of it from their heartbeats.
+    pub fn rebalance(&mut self, context: &RunContext, topic: &LoadTopic) {
+        if !self.members.is_empty() {
+            self.add_member(context, topic);
+        }
+    }
+
+    /// Whether a heartbeat of every member has succeeded in the same generation.
+    pub fn is_group_settled(&self) -> bool {
+        let first = self.generations.first().and_then(|first| *first.borrow());
+        let is_same = |other: &watch::Receiver<_>| first.is_some() && *other.borrow() == first;
+        self.generations.iter().all(is_same)
     }
 
     pub fn has_open_transaction(&self) -> bool {

@@ -33,6 +33,9 @@ impl ConsumerGroup {
             State::Empty | State::Dead => Err(ResponseError::UnknownMemberId),
             State::Preparing(_) if planted_bugs::hides_rebalance(self.members.len()) => Ok(()),
             State::Preparing(_) => Err(ResponseError::RebalanceInProgress),
+            State::Stable { .. } if planted_bugs::invents_rebalance(self.members.len()) => {
+                Err(ResponseError::RebalanceInProgress)
+            }
             State::Completing { .. } | State::Stable { .. } => Ok(()),
         }
     }

@@ -233,7 +233,7 @@ pub fn is_group_full(members: usize) -> bool {
     planted(Bug::GroupTakesNoNewMember) && members >= 2
 }
 
-/// Bug `heartbeat-hides-rebalance`: whether a group with this number of members keeps a rebalance secret.
+/// Bug `heartbeat-hides-rebalance`: whether Heartbeat omits the rebalance of a group with this number of members.
 pub fn hides_rebalance(members: usize) -> bool {
     planted(Bug::HeartbeatHidesRebalance) && members >= 3
 }

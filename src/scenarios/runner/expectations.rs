@@ -77,8 +77,8 @@ impl ScenarioRun {
     }
 
     /// Expects that a new producer gets its id from each broker, that a new group can start, and that the
-    /// running groups end their rebalances, within the limit of a group's gap. All wait at once, because a dead
-    /// coordinator makes each wait last until its deadline.
+    /// running groups end their rebalances, within the limit of a group's gap. All wait at once, because a
+    /// coordinator that is down makes each wait last until its deadline.
     pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());

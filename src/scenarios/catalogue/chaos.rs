@@ -16,7 +16,7 @@ use rand::{Rng, SeedableRng};
 use super::PARTITIONS;
 use crate::model::NodeId;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultId, Phase};
+use crate::scenarios::history::{FaultId, FaultKind, Phase};
 use crate::scenarios::nemesis::{FileClass, has_all_classes};
 use crate::scenarios::runner::ScenarioRun;
 use crate::scenarios::workload::LoadProfile;
@@ -90,8 +90,8 @@ async fn begin(run: &mut ScenarioRun, timed: TimedFault) -> Result<FaultId, Scen
     run.step(&format!("{} for {lasts} ms", timed.act));
     let nemesis = run.nemesis()?;
     match timed.act {
-        ChaosFault::Kill(node) => nemesis.kill(&[node]).await,
-        ChaosFault::Pause(node) => nemesis.pause(&[node]).await,
+        ChaosFault::Kill(node) => nemesis.begin_early(FaultKind::Kill, node).await,
+        ChaosFault::Pause(node) => nemesis.begin_early(FaultKind::Pause, node).await,
         ChaosFault::Cut(from, to) => nemesis.cut(from, to).await,
         ChaosFault::Slow(a, b) => nemesis.slow(a, b, SLOW_BY).await,
     }

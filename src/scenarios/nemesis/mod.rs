@@ -9,6 +9,7 @@ mod commands;
 mod disk;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -20,7 +21,9 @@ use super::history::{Event, FaultBegan, FaultEnded, FaultId, FaultKind, FaultPro
 use super::workload::{Leaders, Recorder, RunContext};
 use crate::model::NodeId;
 use crate::platform::ProcessInfo;
-use crate::supervisor::{ClusterHandle, ClusterStatus, Fault, NodeAction, NodeView, Selector};
+use crate::supervisor::{
+    ClusterHandle, ClusterStatus, Fault, NodeAction, NodeState, NodeView, Selector,
+};
 
 pub use commands::{FaultCommands, RemoteNodes};
 pub use disk::{FileClass, has_all_classes};
@@ -70,6 +73,14 @@ impl ActiveFault {
     }
 }
 
+/// When the injection of a signal ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum WaitFor {
+    Proof,
+    /// If the signal hits the metadata leader, also until another node leads.
+    NewLeader,
+}
+
 impl Nemesis {
     /// With `lasting`, the supervisor ends every fault after that time at the latest, so that a
     /// killed scenario leaves none behind.
@@ -94,32 +105,29 @@ impl Nemesis {
 
     /// Sends SIGKILL. The fault is proven when the processes are gone.
     pub async fn kill(&mut self, nodes: &[NodeId]) -> Result<FaultId, ScenarioError> {
-        self.end_processes(FaultKind::Kill, nodes).await
+        self.signal(FaultKind::Kill, nodes, WaitFor::NewLeader)
+            .await
     }
 
     /// Sends SIGTERM. The fault is proven when the processes are gone.
     pub async fn stop(&mut self, nodes: &[NodeId]) -> Result<FaultId, ScenarioError> {
-        self.end_processes(FaultKind::Stop, nodes).await
-    }
-
-    async fn end_processes(
-        &mut self,
-        kind: FaultKind,
-        nodes: &[NodeId],
-    ) -> Result<FaultId, ScenarioError> {
-        let fault = self.signal(kind, nodes).await?;
-        // A node on another machine may be back already, and lead again.
-        if matches!(self.injector, Injector::Supervisor(_)) {
-            for node in nodes {
-                self.leaders.exited(*node);
-            }
-        }
-        Ok(fault)
+        self.signal(FaultKind::Stop, nodes, WaitFor::NewLeader)
+            .await
     }
 
     /// Sends SIGSTOP. The fault is proven when the processes are in state T (stopped).
     pub async fn pause(&mut self, nodes: &[NodeId]) -> Result<FaultId, ScenarioError> {
-        self.signal(FaultKind::Pause, nodes).await
+        self.signal(FaultKind::Pause, nodes, WaitFor::NewLeader)
+            .await
+    }
+
+    /// Kills or pauses a node without waiting for a new leader, which other faults may prevent for seconds.
+    pub async fn begin_early(
+        &mut self,
+        kind: FaultKind,
+        node: NodeId,
+    ) -> Result<FaultId, ScenarioError> {
+        self.signal(kind, &[node], WaitFor::Proof).await
     }
 
     /// Kills, stops or pauses nodes, and proves it.
@@ -127,6 +135,7 @@ impl Nemesis {
         &mut self,
         kind: FaultKind,
         nodes: &[NodeId],
+        wait_for: WaitFor,
     ) -> Result<FaultId, ScenarioError> {
         if let Injector::Commands(remote) = &self.injector {
             let remote = remote.clone();
@@ -142,13 +151,25 @@ impl Nemesis {
             FaultKind::Stop => NodeAction::Stop,
             _ => NodeAction::Kill,
         };
-        self.act(action, nodes).await?;
         let proof = if kind == FaultKind::Pause {
             paused
         } else {
             gone
         };
-        self.prove(fault, nodes, &before, proof).await?;
+        let mut proven = pin!(self.prove(fault, nodes, &before, proof));
+        tokio::select! {
+            acted = self.act(action, nodes) => {
+                acted?;
+                proven.await?;
+            }
+            result = &mut proven, if wait_for == WaitFor::Proof => result?,
+        }
+        // Not for a node on another machine, which may be back already, and lead again.
+        if kind != FaultKind::Pause {
+            for node in nodes {
+                self.leaders.exited(*node);
+            }
+        }
         Ok(fault)
     }
 
@@ -422,6 +443,10 @@ pub fn gone(pid: u32, now: &NodeView) -> Result<String, String> {
 
 /// Proves that a process is stopped.
 pub fn paused(pid: u32, now: &NodeView) -> Result<String, String> {
+    // Until the supervisor knows of the pause, it ignores a request to resume.
+    if now.state != NodeState::Paused {
+        return Err(format!("{} does not count as paused yet", now.name));
+    }
     match ProcessInfo::of(pid) {
         Some(process) if process.is_stopped => {
             Ok(format!("{}'s process {pid} is in state T", now.name))

@@ -71,6 +71,7 @@ fn a_clean_start_and_a_failover_pass_with_sound_counts() {
 }
 
 #[test]
+#[ignore = "five nodes need an optimized build to end a rebalance in time: see .ci/run"]
 fn five_nodes_are_judged_as_three_are() {
     let user = User::new();
     let names = ["node-failure-recovery", "network-partition", "quorum-loss"];

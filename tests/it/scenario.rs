@@ -16,7 +16,7 @@ fn temporary(user: &User) -> Vec<String> {
 }
 
 /// Whether a scenario found no violated invariant. A gap above its limit is accepted, because the
-/// machine is busy with other tests.
+/// machine may be busy with other work.
 fn keeps_the_laws(scenario: &Value) -> bool {
     let budget = |anomaly: &Value| {
         let what = anomaly["what"].as_str().unwrap_or_default();
@@ -41,6 +41,7 @@ fn lawful(user: &User, words: &[&str]) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "only optimized nodes meet the time limits under load: see .ci/run"]
 fn a_clean_start_and_a_failover_pass_with_sound_counts() {
     let user = User::new();
     let report = user.path("report");
@@ -71,7 +72,7 @@ fn a_clean_start_and_a_failover_pass_with_sound_counts() {
 }
 
 #[test]
-#[ignore = "five nodes need an optimized build to end a rebalance in time: see .ci/run"]
+#[ignore = "only optimized nodes meet the time limits under load: see .ci/run"]
 fn five_nodes_are_judged_as_three_are() {
     let user = User::new();
     let names = ["node-failure-recovery", "network-partition", "quorum-loss"];
@@ -80,6 +81,7 @@ fn five_nodes_are_judged_as_three_are() {
 }
 
 #[test]
+#[ignore = "only optimized nodes meet the time limits under load: see .ci/run"]
 fn a_running_cluster_is_left_healed_and_without_a_trace() {
     let user = User::new();
     user.up(&[]);

@@ -15,10 +15,10 @@ use kafka_protocol::messages::{
     HeartbeatResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     InitProducerIdRequest, InitProducerIdResponse, JoinGroupRequest, JoinGroupResponse,
     LeaveGroupRequest, LeaveGroupResponse, ListOffsetsRequest, ListOffsetsResponse,
-    MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetCommitResponse,
-    OffsetFetchRequest, OffsetFetchResponse, ProduceRequest, ProduceResponse, RequestKind,
-    ResponseKind, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, MetadataRequest,
+    MetadataResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+    OffsetFetchResponse, ProduceRequest, ProduceResponse, RequestKind, ResponseKind,
+    SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
 pub trait Api: Sized + Into<RequestKind> {
@@ -55,6 +55,8 @@ apis! {
     AddPartitionsToTxn 3 AddPartitionsToTxnRequest AddPartitionsToTxnResponse;
     AlterPartitionReassignments 0 AlterPartitionReassignmentsRequest
         AlterPartitionReassignmentsResponse;
+    ListPartitionReassignments 0 ListPartitionReassignmentsRequest
+        ListPartitionReassignmentsResponse;
     ApiVersions 3 ApiVersionsRequest ApiVersionsResponse;
     CreatePartitions 1 CreatePartitionsRequest CreatePartitionsResponse;
     CreateTopics 7 CreateTopicsRequest CreateTopicsResponse;

@@ -95,6 +95,7 @@ fn replicas_on(node: NodeId, view: &ClusterView) -> Vec<PartitionStatus> {
             log_start: 0,
             log_end: 0,
             high_watermark: 0,
+            voters: Vec::new(),
         })
     });
     replicas.collect()

@@ -116,6 +116,10 @@ pub enum Bug {
     TornRead,
     /// A transactional producer goes on after a successor with the same id has fenced it.
     FencedProducerAccepted,
+    /// A replica that moves back to a node is the same member of its Raft group as before.
+    ReturningReplicaVotes,
+    /// A cancellation restores the replicas in the metadata, but not the voters of the Raft group.
+    CancelledMoveLosesVoters,
 }
 
 impl Bug {

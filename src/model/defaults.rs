@@ -32,6 +32,8 @@ pub const MIN_INSYNC_REPLICAS: usize = 2;
 pub const OFFSETS_PARTITIONS: u32 = 3;
 /// Seven days, as in Kafka.
 pub const RETENTION_MS: i64 = 7 * 24 * 3_600_000;
+/// Five minutes, as in Kafka, so that records with old timestamps outlast a test.
+pub const RETENTION_CHECK_MS: u64 = 300_000;
 /// Small enough for precise retention by size on a laptop, large enough to need few files.
 pub const SEGMENT_BYTES: u64 = 64 << 20;
 /// Size of a write-ahead log file. The storage fills new files with zeros, which doubles the bytes

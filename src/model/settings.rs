@@ -51,6 +51,7 @@ const KEYS: &[(&str, AllowedValues)] = &[
         Between(0, i32::MAX as i64),
     ),
     ("log.retention.bytes", Between(-1, i64::MAX)),
+    ("log.retention.check.interval.ms", Between(1, i64::MAX)),
     ("log.retention.ms", Between(-1, i64::MAX)),
     ("log.segment.bytes", Between(1 << 20, 1 << 40)),
     ("max.connections", Between(1, 100_000)),
@@ -219,6 +220,14 @@ impl Settings {
     /// Bytes kept per partition; -1 for no limit.
     pub fn retention_bytes(&self) -> i64 {
         self.number("log.retention.bytes", -1)
+    }
+
+    /// Time between two checks for records that exceed a retention limit, in ms.
+    pub fn retention_check_ms(&self) -> u64 {
+        self.number(
+            "log.retention.check.interval.ms",
+            defaults::RETENTION_CHECK_MS,
+        )
     }
 
     /// Size at which a partition's segment is sealed, in bytes.

@@ -88,6 +88,10 @@ pub struct PartitionStatus {
     /// All replicas, the preferred one first.
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
+    /// The voters of the Raft group according to this replica's log. They differ from the replicas during a
+    /// move, and if the partition has an extra voter.
+    #[serde(default)]
+    pub voters: Vec<NodeId>,
     /// The first offset that this replica keeps.
     pub log_start: i64,
     /// The offset of the next record that this replica appends.

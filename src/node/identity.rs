@@ -18,7 +18,12 @@ use crate::model::defaults::{ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE};
 use crate::model::{ClusterId, NodeId, NodeSpec, seal, unseal};
 
 const IDENTITY: &str = "node.json";
-const BIRTH: &str = "birth.json";
+/// The file of [`Cluster::disk_loss`](super::cluster::Cluster::disk_loss).
+pub const BIRTH: &str = "birth.json";
+/// The file of [`Cluster::last_move`](super::cluster::Cluster::last_move).
+pub const LAST_MOVE: &str = "last-move.json";
+/// The file of [`Cluster::last_added`](super::cluster::Cluster::last_added).
+pub const LAST_ADDED: &str = "last-added.json";
 const LOCK: &str = "lock";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,41 +32,41 @@ struct Identity {
     node: NodeId,
 }
 
-/// Remembers that this node has lost an earlier disk. A replica with an empty log may have had
-/// records on that disk, so it does not vote until the other voters have reported their log ends.
+/// An index of the metadata log, in a file of its own. It does not go back with the log after a kill or
+/// damage. 0 if none was stored.
 #[derive(Debug, Clone)]
-pub struct DiskLossMarker {
+pub struct StoredIndex {
     dir: PathBuf,
-    until: Arc<AtomicU64>,
+    name: &'static str,
+    index: Arc<AtomicU64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct StoredMarker {
-    born_at: u64,
+struct IndexFile {
+    #[serde(alias = "born_at")]
+    index: u64,
 }
 
-impl DiskLossMarker {
-    pub fn read(dir: &Path) -> Result<Self, FatalError> {
-        let stored: Option<StoredMarker> = read_sealed(dir, BIRTH)?;
-        let until = stored.map_or(0, |stored| stored.born_at);
+impl StoredIndex {
+    pub fn read(dir: &Path, name: &'static str) -> Result<Self, FatalError> {
+        let stored: Option<IndexFile> = read_sealed(dir, name)?;
         Ok(Self {
             dir: dir.to_owned(),
-            until: Arc::new(AtomicU64::new(until)),
+            name,
+            index: Arc::new(AtomicU64::new(stored.map_or(0, |stored| stored.index))),
         })
     }
 
-    /// Topics that were created up to this metadata index may have had records on the lost disk. 0
-    /// if no disk was lost.
-    pub fn until(&self) -> u64 {
-        self.until.load(Ordering::Acquire)
+    pub fn get(&self) -> u64 {
+        self.index.load(Ordering::Acquire)
     }
 
-    /// Stores that this node has lost an earlier disk, which may have had records of the topics
-    /// that were created up to the metadata index `until`. Durable on return.
-    pub fn mark_replaced(&self, until: u64) -> std::io::Result<()> {
-        let until = until.max(self.until());
-        write_sealed(&self.dir, BIRTH, &StoredMarker { born_at: until })?;
-        self.until.store(until, Ordering::Release);
+    /// Durable on return.
+    pub async fn set(&self, index: u64) -> std::io::Result<()> {
+        let (dir, name) = (self.dir.clone(), self.name);
+        tokio::task::spawn_blocking(move || write_sealed(&dir, name, &IndexFile { index }))
+            .await??;
+        self.index.store(index, Ordering::Release);
         Ok(())
     }
 }
@@ -248,18 +253,18 @@ mod tests {
         assert!(lock_data_dir(&spec(dir.path(), 2, one)).await.is_err());
     }
 
-    #[test]
-    fn a_late_birth_is_remembered() {
+    #[tokio::test]
+    async fn a_stored_index_survives_the_damage_of_one_copy() {
         let dir = tempfile::tempdir().unwrap();
-        let meta = DiskLossMarker::read(dir.path()).unwrap();
-        assert_eq!(meta.until(), 0);
-        meta.mark_replaced(42).unwrap();
-        assert_eq!(meta.until(), 42);
-        assert_eq!(DiskLossMarker::read(dir.path()).unwrap().until(), 42);
+        let meta = StoredIndex::read(dir.path(), BIRTH).unwrap();
+        assert_eq!(meta.get(), 0);
+        meta.set(42).await.unwrap();
+        assert_eq!(meta.get(), 42);
+        assert_eq!(StoredIndex::read(dir.path(), BIRTH).unwrap().get(), 42);
         fs::write(dir.path().join(BIRTH), "{").unwrap();
-        assert_eq!(DiskLossMarker::read(dir.path()).unwrap().until(), 42);
+        assert_eq!(StoredIndex::read(dir.path(), BIRTH).unwrap().get(), 42);
         fs::write(dir.path().join(copy_name(BIRTH)), "{").unwrap();
-        assert!(DiskLossMarker::read(dir.path()).is_err());
+        assert!(StoredIndex::read(dir.path(), BIRTH).is_err());
     }
 
     #[tokio::test]

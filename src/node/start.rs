@@ -14,12 +14,12 @@ use super::cluster::{
     run_preferred_leaders, run_readiness, run_reassignments, run_recovery, run_space,
 };
 use super::http;
-use super::identity::{self, DiskLossMarker};
+use super::identity::{self, StoredIndex};
 use super::leadership::{
     ElectionTriggers, GossipReceiver, GossipSender, LeaderTable, LogEnds, hand_over, run_elections,
 };
 use super::link::Links;
-use super::metadata::MetadataApplier;
+use super::metadata::{MemberId, MetadataApplier};
 use super::partition::{CompactionThread, NodeContext};
 use super::planted_bugs;
 use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes};
@@ -278,7 +278,8 @@ async fn connect(
     ticks: &watch::Sender<u64>,
 ) -> Result<(Cluster, Arc<PeerRequestRouter>), FatalError> {
     let boot = BootId(rand::random());
-    let disk_loss = DiskLossMarker::read(&spec.data_dir)?;
+    let disk_loss = StoredIndex::read(&spec.data_dir, identity::BIRTH)?;
+    let last_move = StoredIndex::read(&spec.data_dir, identity::LAST_MOVE)?;
     let storage = open_storage(&spec)?;
     let (groups, leaders) = (RaftGroups::default(), LeaderTable::default());
     let requests = Arc::new(PeerRequestRouter {
@@ -315,6 +316,8 @@ async fn connect(
         links,
         tasks: TaskTracker::new(),
         disk_loss,
+        last_move,
+        last_added: StoredIndex::read(&spec.data_dir, identity::LAST_ADDED)?,
         partitions: Arc::default(),
         producer_ids: Arc::default(),
         stuck: Arc::default(),
@@ -331,12 +334,8 @@ async fn start_metadata_group(
     let log = log.map_err(|error| FatalError::storage(&error))?;
     planted_bugs::found_metadata(log.state().last.map(|last| last.index));
     let members = GroupMembership {
-        me: cluster.spec.node,
-        nodes: ReplicaNodes {
-            replicas: cluster.spec.node_ids(),
-            extra_voter: None,
-            are_changing: false,
-        },
+        me: MemberId::new(cluster.spec.node, 0),
+        nodes: ReplicaNodes::fixed(cluster.spec.node_ids()),
         // An empty log means a new cluster or a lost disk. Only the other nodes know which.
         log_loss: LogLoss::Possible,
     };

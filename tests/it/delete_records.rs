@@ -126,3 +126,28 @@ async fn deleted_records_stay_deleted() {
     assert_eq!(put, Ok(RECORDS));
     cluster.nobody_panicked();
 }
+
+#[tokio::test]
+async fn retention_deletes_the_records_of_a_topic_that_fills_no_segment() {
+    let settings = [
+        "log.retention.check.interval.ms=1000",
+        "log.retention.ms=1000",
+    ];
+    let cluster = Cluster::up_with(Data::Ephemeral, &settings).await;
+    cluster.create_topic("small", 1).await;
+    cluster.run("produce small --count 10").await;
+    for node in NODES {
+        until("the log starts at its end", async || {
+            let status = cluster.node_status(node).await?;
+            let starts: Vec<i64> = status
+                .partitions
+                .iter()
+                .map(|replica| replica.log_start)
+                .collect();
+            (starts == [10])
+                .then_some(())
+                .ok_or_else(|| format!("{starts:?}"))
+        })
+        .await;
+    }
+}

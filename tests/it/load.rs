@@ -90,6 +90,7 @@ impl<'a> Loaded<'a> {
             at: loaded.now(),
             name: name.to_owned(),
             partitions: vec![NODES.into(); partitions as usize],
+            moves: false,
         }));
         for partition in loaded.topic.all() {
             let leader = cluster.leader(name, partition.1).await;

@@ -3,14 +3,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::admin::NewTopic;
+use chronik_dev::client::admin::{Admin, NewTopic};
 use chronik_dev::model::NodeId;
-use kafka_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, TopicName};
-use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::wait::until;
@@ -19,22 +13,15 @@ use crate::{consume, produce};
 const ORDERS: (&str, u32) = ("orders", 0);
 
 async fn reassign(cluster: &Cluster, replicas: &[NodeId]) -> Result<(), String> {
-    let ids = replicas.iter().map(|node| BrokerId(node.broker_id()));
-    let partition = ReassignablePartition::default().with_replicas(Some(ids.collect()));
-    let topic = ReassignableTopic::default()
-        .with_name(TopicName(StrBytes::from_static_str(ORDERS.0)))
-        .with_partitions(vec![partition]);
-    let request = AlterPartitionReassignmentsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(SOON.as_millis() as i32);
-    let connection = Connection::connect(cluster.kafka(NODES[0]), SOON).await;
-    let connection = connection.map_err(|error| error.to_string())?;
-    let answer = connection.call(request, SOON).await;
-    let answer = answer.map_err(|error| error.to_string())?;
-    match answer.responses[0].partitions[0].error_code {
-        0 => Ok(()),
-        code => Err(format!("error {code}")),
-    }
+    request(cluster, Some(replicas)).await
+}
+
+/// `None` cancels the move.
+async fn request(cluster: &Cluster, replicas: Option<&[NodeId]>) -> Result<(), String> {
+    let admin = Admin::connect(cluster.kafka(NODES[0]), SOON).await;
+    let admin = admin.map_err(|error| error.to_string())?;
+    let answer = admin.reassign(ORDERS.0, ORDERS.1, replicas).await;
+    answer.map_err(|error| error.to_string())
 }
 
 /// Waits until exactly these nodes have the partition, in sync, and no other node has its files.
@@ -128,4 +115,74 @@ async fn replicas_move_under_load() {
     assert_eq!(stored[..acked.len()], acked);
     assert!(stored.len() <= acked.len() + 1);
     cluster.nobody_panicked();
+}
+
+/// A cluster with one record in a partition that has moved to these nodes.
+async fn moved_to(replicas: &[NodeId]) -> Cluster {
+    let cluster = Cluster::up(Data::Kept).await;
+    cluster.create_topic(ORDERS.0, 1).await;
+    cluster.run("produce orders --count 1").await;
+    until("the move begins", async || {
+        reassign(&cluster, replicas).await
+    })
+    .await;
+    has_moved(&cluster, replicas).await;
+    cluster
+}
+
+#[tokio::test]
+async fn a_move_to_a_node_that_is_down_can_be_cancelled_once() {
+    let [one, two, three] = NODES;
+    let cluster = moved_to(&[one, two]).await;
+    cluster.run("kill 3").await;
+    until("the move begins", async || {
+        reassign(&cluster, &[three]).await
+    })
+    .await;
+    request(&cluster, None).await.unwrap();
+    cluster.run("start 3").await;
+    has_moved(&cluster, &[one, two]).await;
+    until("no move is left", async || {
+        match request(&cluster, None).await {
+            Err(error) if error.contains("no replica of partition 0 is moving") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    assert_eq!(consume::all(&cluster, ORDERS.0, ORDERS.1).await.len(), 1);
+}
+
+#[tokio::test]
+async fn the_only_replica_serves_again_after_it_has_moved_and_lost_its_disk() {
+    let two = NODES[1];
+    let cluster = moved_to(&[two]).await;
+    let data = cluster.node(two).await.data_dir;
+    cluster.run("kill 2").await;
+    std::fs::remove_dir_all(data).unwrap();
+    cluster.run("start 2").await;
+    until("the partition accepts a record", async || {
+        let acked = produce::one(cluster.kafka(two), ORDERS, b"new", SOON).await;
+        acked.map_err(|error| format!("{error:?}"))
+    })
+    .await;
+    has_moved(&cluster, &[two]).await;
+}
+
+#[tokio::test]
+async fn a_damaged_replica_recovers_although_its_log_names_former_voters() {
+    let one = NODES[0];
+    let cluster = moved_to(&[one]).await;
+    let data = cluster.node(one).await.data_dir;
+    cluster.down().await;
+    for group in std::fs::read_dir(format!("{data}/groups")).unwrap().flatten() {
+        let files = std::fs::read_dir(group.path()).unwrap().flatten();
+        let segments =
+            files.filter(|file| file.path().extension().is_some_and(|kind| kind == "log"));
+        for segment in segments.filter(|_| group.file_name() != "metadata") {
+            std::fs::write(segment.path(), b"damaged").unwrap();
+        }
+    }
+    cluster.up_again().await;
+    has_moved(&cluster, &[one]).await;
+    cluster.run("produce orders --count 1").await;
 }

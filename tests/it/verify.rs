@@ -51,6 +51,7 @@ fn load() -> Vec<Event> {
             at: Micros(1),
             name: String::from("t"),
             partitions: vec![NODES.into()],
+            moves: false,
         }),
         Event::Produce(ProduceAttempt {
             client: ClientId(1),

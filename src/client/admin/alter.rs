@@ -1,15 +1,22 @@
 //! Changes existing topics.
 
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use kafka_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest,
+    IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::configs::TOPIC;
 use super::{Admin, topic_name};
 use crate::client::error::CallError;
+use crate::model::NodeId;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -42,6 +49,50 @@ impl Admin {
             .with_timeout_ms(self.timeout_ms());
         let created = self.only(self.call(request).await?.results)?;
         self.check(created.error_code, created.error_message.as_ref())
+    }
+
+    /// Starts to move the replicas of a partition to these nodes (KIP-455). `None` cancels a move.
+    pub async fn reassign(
+        &self,
+        topic: &str,
+        partition: u32,
+        replicas: Option<&[NodeId]>,
+    ) -> Result<(), CallError> {
+        let ids = |nodes: &[NodeId]| {
+            nodes
+                .iter()
+                .map(|node| BrokerId(node.broker_id()))
+                .collect()
+        };
+        let partition = ReassignablePartition::default()
+            .with_partition_index(partition.cast_signed())
+            .with_replicas(replicas.map(ids));
+        let topic = ReassignableTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![partition]);
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(self.timeout_ms());
+        let answer = self.call(request).await?;
+        self.check(answer.error_code, answer.error_message.as_ref())?;
+        let moved = self.only(self.only(answer.responses)?.partitions)?;
+        self.check(moved.error_code, moved.error_message.as_ref())
+    }
+
+    /// The partitions whose replicas are moving, for example `orders/0`.
+    pub async fn reassignments(&self) -> Result<Vec<String>, CallError> {
+        let request = ListPartitionReassignmentsRequest::default()
+            .with_topics(None)
+            .with_timeout_ms(self.timeout_ms());
+        let answer = self.call(request).await?;
+        self.check(answer.error_code, answer.error_message.as_ref())?;
+        let names = answer.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|moving| format!("{}/{}", *topic.name, moving.partition_index))
+        });
+        Ok(names.collect())
     }
 }
 

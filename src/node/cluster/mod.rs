@@ -25,7 +25,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
-use super::identity::DiskLossMarker;
+use super::identity::StoredIndex;
 use super::leadership::{LeaderTable, Leaders};
 use super::link::Links;
 use super::metadata::{MetadataImage, TopicImage};
@@ -94,7 +94,14 @@ pub struct Cluster {
     pub events: GroupEvents,
     pub context: NodeContext,
     pub tasks: TaskTracker,
-    pub disk_loss: DiskLossMarker,
+    /// Replicas that this node got up to this index may have had records on an earlier disk. With an empty
+    /// log they do not vote until the other voters have reported their log ends. 0 if no disk was lost.
+    pub disk_loss: StoredIndex,
+    /// The index of the metadata for which this node last added or deleted a moved replica. With older
+    /// metadata it would start a former member on a log that lacks what this member has acknowledged.
+    pub last_move: StoredIndex,
+    /// The members that joined up to this index have no log of an earlier member in their place.
+    pub last_added: StoredIndex,
     pub partitions: Arc<RwLock<HashMap<GroupId, Arc<Partition>>>>,
     /// The producer ids that this node may still assign.
     pub producer_ids: Arc<Mutex<Range<i64>>>,

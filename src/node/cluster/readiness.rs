@@ -44,7 +44,7 @@ pub struct LeaderlessPartition {
     /// For example `orders/0`.
     pub name: String,
     /// Number of voters that are up. The partition can elect a leader only if more than half of its
-    /// voters are up.
+    /// voters are up. During a move, these are the voters from before it.
     pub running: usize,
     pub voters: usize,
 }
@@ -232,8 +232,12 @@ impl Cluster {
         leaderless
             .map(|(topic, index, partition)| LeaderlessPartition {
                 name: format!("{}/{index}", topic.name),
-                running: partition.nodes().filter(|node| live.contains(node)).count(),
-                voters: partition.nodes().count(),
+                running: partition
+                    .original()
+                    .nodes()
+                    .filter(|node| live.contains(node))
+                    .count(),
+                voters: partition.original().nodes().count(),
             })
             .collect()
     }

@@ -1,12 +1,15 @@
 //! Moves replicas to other nodes (KIP-455).
 //!
-//! Metadata has the target of each move, and the partition's leader carries it out in these steps.
-//! Each step is safe to repeat, so after a leader change the next leader continues:
+//! Metadata has the target, and the leader of each partition keeps comparing it with the members of its
+//! Raft group. Each step follows from these two alone, so any leader can go on from any state:
 //!
 //! 1. The new nodes receive the log, without a vote.
 //! 2. When they have caught up, they become voters beside the old ones.
 //! 3. If the leader itself is removed, it transfers its leadership to a node that stays.
-//! 4. The old voters leave the group, and metadata records the end. Removed nodes delete their logs.
+//! 4. The old members leave the group.
+//! 5. When the remaining ones have that entry, metadata records the end. Removed nodes delete their logs.
+//!
+//! ARCHITECTURE.md says why no step loses a record.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex};
@@ -18,10 +21,11 @@ use tokio::time::Instant;
 use super::changes::{no_answer, unexpected};
 use super::placement::extra_voter;
 use super::{ApiError, Cluster};
-use crate::model::{GroupId, NodeId};
+use crate::model::{Bug, GroupId, NodeId};
 use crate::node::leadership::{move_partition, next_candidate};
-use crate::node::metadata::{Command, Outcome, PartitionImage, TopicImage};
-use crate::node::raft::RaftGroup;
+use crate::node::metadata::{Assignment, Command, MemberId, Outcome, PartitionImage};
+use crate::node::planted_bugs::planted;
+use crate::node::raft::{Members, MembershipChange, RaftGroup};
 
 /// Pause before the next attempt if a step is not possible yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -32,24 +36,33 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The new replicas of a partition, in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewReplicas {
-    pub topic: Arc<TopicImage>,
-    pub partition: u32,
-    pub replicas: Vec<NodeId>,
+    pub partition: GroupId,
+    /// `None` cancels the current move.
+    pub replicas: Option<Vec<NodeId>>,
 }
 
 impl Cluster {
-    /// Starts to move a partition's replicas. Returns when the target is stored.
+    /// Starts or cancels a move of a partition's replicas. Returns when the target is stored.
     pub async fn reassign(&self, new: NewReplicas, deadline: Instant) -> Result<(), ApiError> {
-        if self.leadership(new.topic.group(new.partition)).epoch < 0 {
-            let message = "the partition has not had a leader yet; try again";
-            return Err(ApiError::new(ResponseError::LeaderNotAvailable, message));
-        }
-        let (nodes, live) = (self.spec.node_ids(), self.live_nodes());
-        let command = Command::Reassign {
-            topic: new.topic.id,
-            partition: new.partition,
-            extra_voter: extra_voter(&nodes, &live, &new.replicas),
-            replicas: new.replicas,
+        let (topic, partition) = (new.partition.topic, new.partition.partition);
+        let command = match new.replicas {
+            None => Command::CancelMove { topic, partition },
+            Some(_) if self.leadership(new.partition).epoch < 0 => {
+                let message = "the partition has not had a leader yet; try again";
+                return Err(ApiError::new(ResponseError::LeaderNotAvailable, message));
+            }
+            Some(replicas) => {
+                let extra_voter = extra_voter(&self.spec.node_ids(), &self.live_nodes(), &replicas);
+                let target = Assignment {
+                    replicas,
+                    extra_voter,
+                };
+                Command::Move {
+                    topic,
+                    partition,
+                    target,
+                }
+            }
         };
         match self.propose(&command, deadline).await.map_err(no_answer)? {
             Outcome::Done => Ok(()),
@@ -57,77 +70,172 @@ impl Cluster {
                 let code = ResponseError::UnknownTopicOrPartition;
                 Err(ApiError::new(code, "the topic was deleted"))
             }
+            Outcome::NoMove => {
+                let message = format!("no replica of partition {partition} is moving");
+                Err(ApiError::new(
+                    ResponseError::NoReassignmentInProgress,
+                    message,
+                ))
+            }
             _ => Err(unexpected()),
         }
     }
 }
 
-/// Moves the replicas of the partitions that this node leads, until the node shuts down.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Step {
+    Change(MembershipChange),
+    TransferLeadership,
+    End,
+}
+
+/// The next step of the leader `me`, whose group has these committed members.
+fn next_step(partition: &PartitionImage, members: &Members, me: NodeId) -> Step {
+    use MembershipChange::{AddLearners, RemoveLearners, SetVoters};
+    let target = target_members(partition);
+    let to_promote = &target - &members.voters;
+    let (missing, unwanted) = (&to_promote - &members.learners, &members.learners - &target);
+    if !to_promote.is_empty() && members.is_joint {
+        // Any other change would end in the second configuration, which may lack this leader.
+        Step::Change(SetVoters(members.voters.clone()))
+    } else if !missing.is_empty() {
+        Step::Change(AddLearners(missing))
+    } else if !to_promote.is_empty() {
+        Step::Change(SetVoters(&members.voters | &target))
+    } else if !partition.target().replicas.contains(&me) {
+        Step::TransferLeadership
+    } else if members.voters != target || members.is_joint {
+        Step::Change(SetVoters(target))
+    } else if !unwanted.is_empty() {
+        Step::Change(RemoveLearners(unwanted))
+    } else {
+        Step::End
+    }
+}
+
+/// The nodes that must have caught up before the voters change or the move ends: all of the target.
+/// `None` if one of them is down.
+///
+/// A cancellation deletes no original replica, and a move is often cancelled because a node is down. So it
+/// goes on without a minority of the original voters.
+fn required_nodes(
+    partition: &PartitionImage,
+    members: &Members,
+    is_up: impl Fn(NodeId) -> bool,
+) -> Option<Vec<NodeId>> {
+    let (up, down): (Vec<_>, Vec<_>) = partition.target().nodes().partition(|node| is_up(*node));
+    let are_voters = down
+        .iter()
+        .all(|node| members.voters.contains(&partition.member(*node)));
+    (down.is_empty() || (partition.is_move_cancelled() && are_voters && down.len() < up.len()))
+        .then_some(up)
+}
+
+fn target_members(partition: &PartitionImage) -> BTreeSet<MemberId> {
+    let target = partition.target();
+    target.nodes().map(|node| partition.member(node)).collect()
+}
+
+fn is_settled(partition: &PartitionImage, members: &Members) -> bool {
+    !partition.reassignment.is_active() && members.are(&target_members(partition))
+}
+
+/// Makes the members of the groups that this node leads match metadata, until the node shuts down.
 pub async fn run_reassignments(cluster: Cluster) {
     let moving = Arc::new(Mutex::new(HashSet::new()));
     let (mut images, mut leaders) = (cluster.watch_image(), cluster.watch_leaders());
+    let mut ticks = cluster.context.ticks.clone();
+    let mut is_tick = false;
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         leaders.mark_unchanged();
         for topic in image.topics.values() {
             for (index, partition) in (0..).zip(&topic.partitions) {
-                if partition.reassignment.is_active() {
-                    cluster.start_move(topic.group(index), &moving);
+                // Leaders change too often to compare the members of all groups each time.
+                if is_tick || partition.reassignment.is_active() {
+                    cluster.start_move(topic.group(index), partition, &moving);
                 }
             }
         }
-        let alive = tokio::select! {
-            changed = images.changed() => changed.is_ok(),
-            changed = leaders.changed() => changed.is_ok(),
+        is_tick = tokio::select! {
+            Ok(()) = images.changed() => false,
+            Ok(()) = leaders.changed() => false,
+            changed = ticks.changed() => match changed {
+                Ok(()) => true,
+                Err(_) => return,
+            },
         };
-        if !alive {
-            return;
-        }
     }
 }
 
 impl Cluster {
     /// Starts a task that moves the replicas of a partition, if this node leads it and has no such
-    /// task yet.
-    fn start_move(&self, id: GroupId, moving: &Arc<Mutex<HashSet<GroupId>>>) {
+    /// task yet. The steps of a group must not overlap.
+    fn start_move(
+        &self,
+        id: GroupId,
+        partition: &PartitionImage,
+        moving: &Arc<Mutex<HashSet<GroupId>>>,
+    ) {
         let group = self.groups.get(id).filter(|group| group.status().leads);
-        let Some(group) = group else { return };
+        let Some(group) = group.filter(|group| !is_settled(partition, &group.members())) else {
+            return;
+        };
         if !moving.lock().expect("no holder panics").insert(id) {
             return;
         }
         let (cluster, moving, led) = (self.clone(), Arc::clone(moving), Arc::clone(&group));
         group.spawn(async move {
-            while led.status().leads && cluster.take_step(&led).await {
+            let has_work = || {
+                cluster
+                    .image()
+                    .partition(id)
+                    .is_some_and(|partition| !is_settled(partition, &led.members()))
+            };
+            while led.status().leads && has_work() {
+                cluster.take_step(&led).await;
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             moving.lock().expect("no holder panics").remove(&id);
         });
     }
 
-    /// Takes the next step of a move. Returns `false` when the move has ended.
-    async fn take_step(&self, group: &Arc<RaftGroup>) -> bool {
+    /// Takes the next step of a move. Returns `None` if it is not possible yet.
+    async fn take_step(&self, group: &Arc<RaftGroup>) -> Option<()> {
+        // This node leads in `term` before and after it reads the newest target. So no other leader has
+        // acted on a later one.
+        let term = Some(group.status()).filter(|status| status.leads)?.term;
+        self.read_barrier().await.ok()?;
         let image = self.image();
-        let topic = image.topic_by_id(group.id().topic);
-        let partition = topic.and_then(|topic| topic.partitions.get(group.id().partition as usize));
-        let Some(partition) = partition.filter(|it| it.reassignment.is_active()) else {
-            return false;
-        };
-        let target = target_voters(partition);
-        let voters = group.voters();
-        let current: BTreeSet<NodeId> = voters.iter().collect();
-        if !target.is_subset(&current) {
-            if group.add_learners(&target).await {
-                let all = current.union(&target).copied().collect();
-                group.change_voters(all).await;
-            }
-        } else if !partition.target_replicas().contains(&group.me()) {
-            self.leave(group, &partition.target_replicas()).await;
-        } else if current != target || voters.is_joint() {
-            group.change_voters(target).await;
+        let partition = image.partition(group.id())?;
+        let members = group.committed_members(term).await?;
+        let step = if planted(Bug::CancelledMoveLosesVoters)
+            && (partition.is_move_cancelled() || !partition.reassignment.is_active())
+        {
+            Step::End
         } else {
-            self.end_move(group.id(), partition.target_replicas()).await;
+            next_step(partition, &members, group.me())
+        };
+        if !matches!(
+            step,
+            Step::Change(MembershipChange::AddLearners(_) | MembershipChange::RemoveLearners(_))
+        ) {
+            let is_up = |node| self.context.peers.borrow().reaches(group.me(), node);
+            let mut required = required_nodes(partition, &members, is_up)?;
+            // Nodes that are not learners yet get no entries.
+            required.retain(|node| members.contains(partition.member(*node)));
+            group.catch_up(&required).await.then_some(())?;
         }
-        true
+        match step {
+            Step::Change(change) => group.change_members(&members, &change, term).await,
+            Step::TransferLeadership => self.leave(group, &partition.target().replicas).await,
+            Step::End if partition.reassignment.is_active() => {
+                self.end_move(group.id(), partition.reassignment.version)
+                    .await
+            }
+            Step::End => {}
+        }
+        Some(())
     }
 
     /// Transfers leadership to a replica that stays. The extra voter does not count as one.
@@ -143,25 +251,21 @@ impl Cluster {
         }
     }
 
-    async fn end_move(&self, id: GroupId, replicas: Vec<NodeId>) {
-        let command = Command::EndReassignment {
+    async fn end_move(&self, id: GroupId, version: u64) {
+        let command = Command::EndMove {
             topic: id.topic,
             partition: id.partition,
-            replicas,
+            version,
         };
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         match self.propose(&command, deadline).await {
-            Ok(_) => {
-                tracing::info!(group = %id, "moved the replicas");
-                // The next step must see this change.
-                let _ = self.read_barrier().await;
-            }
+            Ok(_) => tracing::info!(group = %id, "moved the replicas"),
             Err(error) => tracing::warn!(group = %id, ?error, "cannot end the move yet"),
         }
     }
 }
 
-fn target_voters(partition: &PartitionImage) -> BTreeSet<NodeId> {
-    let replicas = partition.target_replicas().into_iter();
-    replicas.chain(partition.extra_voter).collect()
-}
+#[cfg(test)]
+mod model;
+#[cfg(test)]
+mod tests;

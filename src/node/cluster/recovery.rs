@@ -10,7 +10,9 @@
 //!
 //! A new cluster recovers in the same way: if no voter has any entries, nothing was lost.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod reports;
+
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,8 +25,9 @@ use super::Cluster;
 use crate::model::{BootId, GroupId, NodeId, defaults};
 use crate::node::leadership::PeerTable;
 use crate::node::link::PeerMethod;
-use crate::node::raft::{RaftGroup, RecoveryState};
-use crate::node::storage::LogPosition;
+use crate::node::metadata::MetadataImage;
+use crate::node::raft::{RaftGroup, RecoveryState, ReplicaNodes};
+use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport, needs_reports};
 
 /// Timeout of a request for a peer's reports. After a failure, this node asks again in its next
 /// pass over the replicas.
@@ -42,146 +45,31 @@ const STUCK_AFTER: Duration = Duration::from_secs(1);
 /// This file in the data directory means that the user accepts the loss of records.
 const ACCEPT_LOSS: &str = "accept-loss";
 
-/// A voter's report about its replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct ReplicaReport {
-    term: u64,
-    last: Option<LogPosition>,
-    recovery: RecoveryState,
-}
-
-impl ReplicaReport {
-    fn of(group: &RaftGroup) -> Self {
-        let state = group.log().state();
-        let voted = state.vote.map_or(0, |vote| vote.term);
-        Self {
-            term: voted.max(group.status().term),
-            last: state.last,
-            recovery: group.recovery(),
-        }
-    }
-
-    /// Whether the voter knows where its log ended before any entries were lost.
-    fn knows_end(&self) -> bool {
-        !needs_reports(self.recovery)
-    }
-
-    /// The furthest position that the log may have reached before any entries were lost.
-    fn end(&self) -> Option<LogPosition> {
-        match self.recovery {
-            RecoveryState::CatchesUp { to } => self.last.max(Some(to)),
-            _ => self.last,
-        }
-    }
-}
-
-/// A node's reports about its replicas.
+/// A node's reports about the groups that it was asked for.
 #[derive(Debug, Serialize, Deserialize)]
 struct NodeReplicas {
     boot: BootId,
-    groups: Vec<(GroupId, ReplicaReport)>,
+    groups: BTreeMap<GroupId, GroupReport>,
 }
 
-/// The highest term and the furthest log end in the reports of the other voters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct RecoveryTarget {
-    term: u64,
-    end: Option<LogPosition>,
+#[derive(Debug, Serialize, Deserialize)]
+struct GroupReport {
+    /// `None` if the node has no replica of the group.
+    replica: Option<ReplicaReport>,
+    announced_term: u64,
 }
 
-/// A replica that recovers, and the reports of the other voters.
-struct RecoveringReplica {
-    own: ReplicaReport,
-    others: Vec<NodeId>,
-    /// Whether replicas are moving to other nodes, so that not every node in `others` is a voter.
-    are_changing: bool,
-    reports: BTreeMap<NodeId, ReplicaReport>,
-}
-
-impl RecoveringReplica {
-    fn term(&self) -> u64 {
-        let terms = self.reports.values().map(|report| report.term);
-        terms.max().unwrap_or(0)
-    }
-
-    /// Combines the reports of the other voters. Returns `None` if a report is missing, or if too
-    /// few of these voters know where their logs ended and the group is not new.
-    ///
-    /// Every report is needed, because a voter that has not reported may be a leader that still
-    /// counts acknowledgements from before this replica lost entries.
-    fn conclusion(&self) -> Option<RecoveryTarget> {
-        let voters = self.others.len() + 1;
-        let complete = self.reports.values().filter(|report| report.knows_end());
-        let ends: Vec<_> = complete.map(ReplicaReport::end).collect();
-        // Every majority that includes this replica must also include a voter that knows the end of
-        // its own log. So more than `voters - majority` of the other voters must know it.
-        let needed = if self.are_changing {
-            self.others.len()
-        } else {
-            (voters - voters / 2).min(self.others.len())
-        };
-        let enough = ends.len() >= needed;
-        if self.reports.len() < self.others.len() {
-            return None;
-        }
-        if !enough {
-            return self.conclusion_for_new_group();
-        }
-        // A log that ends at entry 0 counts as empty: this entry is the same whichever node
-        // initialises the group, so its loss does not matter.
-        Some(RecoveryTarget {
-            term: self.term(),
-            end: ends.into_iter().max().flatten().filter(|end| end.index > 0),
-        })
-    }
-
-    /// Whether the group is known to have held entries.
-    fn held_entries(&self) -> bool {
-        let held = |one: &ReplicaReport| one.last.is_some_and(|last| last.index > 0);
-        self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
-    }
-
-    /// The voters that have not reported, or do not know how far their own logs reached.
-    fn missing(&self) -> Vec<NodeId> {
-        let knows = |node: &NodeId| self.reports.get(node).is_some_and(ReplicaReport::knows_end);
-        let others = self.others.iter().copied();
-        others.filter(|node| !knows(node)).collect()
-    }
-
-    /// A group is new if all logs are empty, none is damaged and no replica has voted.
-    fn conclusion_for_new_group(&self) -> Option<RecoveryTarget> {
-        let unused = |report: &ReplicaReport| {
-            let is_intact = matches!(
-                report.recovery,
-                RecoveryState::Empty | RecoveryState::Complete
-            );
-            report.last.is_none() && report.term == 0 && is_intact
-        };
-        let new = unused(&self.own) && self.reports.values().all(unused);
-        new.then_some(RecoveryTarget { term: 0, end: None })
-    }
-
-    /// Returns the furthest end of the logs that the voters still have. Used only if the user
-    /// accepts that all entries after it are lost.
-    fn best_copy(&self) -> Option<RecoveryTarget> {
-        let lasts = self.reports.values().map(|report| report.last);
-        let end = lasts.chain([self.own.last]).max().flatten();
-        let term = self.term();
-        (self.reports.len() == self.others.len()).then_some(RecoveryTarget { term, end })
-    }
-}
-
-/// The other nodes that may have entries of the group or have voted in it.
-fn others(group: &RaftGroup) -> Vec<NodeId> {
-    let (nodes, voters) = (group.nodes(), group.voters());
-    let all: BTreeSet<NodeId> = nodes.all().chain(voters.iter()).collect();
-    all.into_iter().filter(|node| *node != group.me()).collect()
-}
-
-/// Whether a replica may neither vote nor acknowledge entries until the other voters have reported
-/// where their logs end.
-fn needs_reports(recovery: RecoveryState) -> bool {
-    matches!(recovery, RecoveryState::Empty | RecoveryState::Damaged)
+/// Whether a replica can campaign, and the majorities that it needs still exist.
+fn may_be_elected(group: &RaftGroup) -> bool {
+    let members = &group.nodes().members;
+    let exists = |voters: &Vec<_>| {
+        voters
+            .iter()
+            .filter(|voter| members.contains(voter))
+            .count()
+            > voters.len() / 2
+    };
+    group.can_campaign() && group.configurations().iter().all(exists)
 }
 
 /// Recovers the replicas of this node until it shuts down.
@@ -193,6 +81,7 @@ pub async fn run_recovery(cluster: Cluster) {
         cluster,
         accepted_at: None,
         since: HashMap::new(),
+        without_candidate: HashMap::new(),
     };
     loop {
         let table = peers.borrow_and_update().clone();
@@ -216,15 +105,15 @@ struct Recoverer {
     /// For each replica that has not recovered, when a pass first failed to recover it. If its
     /// group has no leader, it counts as stuck [`STUCK_AFTER`] later.
     since: HashMap<GroupId, Instant>,
+    /// The partitions that have no leader and in which this node cannot be elected, with the time from which
+    /// it asks whether another member can.
+    without_candidate: HashMap<GroupId, Instant>,
 }
 
 impl Recoverer {
     /// Tries to recover every incomplete replica. Returns the pause until the next pass.
     async fn pass(&mut self, peers: &PeerTable) -> Duration {
-        let all = self.cluster.groups.all().into_iter();
-        let open: Vec<_> = all
-            .filter(|group| group.recovery() != RecoveryState::Complete)
-            .collect();
+        let open = self.open_groups();
         self.since
             .retain(|id, _| open.iter().any(|group| group.id() == *id));
         if open.is_empty() {
@@ -233,30 +122,34 @@ impl Recoverer {
             return defaults::TICK_EVERY;
         }
         let accepts = self.accepts_loss();
+        let image = self.newest_metadata().await;
         let reports = self.ask(&open, peers).await;
         let mut recovered = false;
         let mut stuck = BTreeMap::new();
         for group in &open {
-            let reports = reports.iter().filter_map(|(node, reports)| {
-                let report = reports.get(&group.id())?;
-                Some((*node, *report))
-            });
-            let replica = RecoveringReplica {
-                own: ReplicaReport::of(group),
-                others: others(group),
-                are_changing: group.nodes().are_changing,
-                reports: reports.collect(),
-            };
-            if let Some(conclusion) = self.conclusion(group, &replica, accepts) {
-                match self.recover(group, conclusion).await {
-                    Ok(()) => recovered = true,
-                    Err(error) => {
-                        let id = group.id();
-                        tracing::warn!(group = %id, %error, "the replica cannot recover yet");
-                    }
+            let (id, nodes) = (group.id(), group.nodes());
+            let replica = self.combine(group, &nodes, &reports);
+            let newest = image.as_ref().and_then(|image| image.partition(id));
+            let knows_members =
+                id.is_metadata() || newest.is_some_and(|newest| ReplicaNodes::of(newest) == *nodes);
+            let result = match (
+                self.conclusion(group, &replica, accepts),
+                replica.term_to_force_voters(),
+            ) {
+                (Some(conclusion), _) if knows_members => self.recover(group, conclusion).await,
+                (None, Some(term)) if knows_members => {
+                    tracing::warn!(group = %id, "no replica can be elected; continuing with this log");
+                    group.force_voters(term, replica.own.last).await
                 }
-            } else if self.is_stuck(group.id(), &replica) {
-                stuck.insert(group.id(), replica.missing());
+                (None, None) if self.is_stuck(id, &replica) => {
+                    stuck.insert(id, replica.missing());
+                    continue;
+                }
+                _ => continue,
+            };
+            match result {
+                Ok(()) => recovered = true,
+                Err(error) => tracing::warn!(group = %id, %error, "the replica cannot recover yet"),
             }
         }
         self.set_stuck(stuck);
@@ -271,6 +164,63 @@ impl Recoverer {
         }
     }
 
+    /// The groups whose replica is incomplete, or that may have no member that can be elected.
+    fn open_groups(&mut self) -> Vec<Arc<RaftGroup>> {
+        let (now, before) = (Instant::now(), std::mem::take(&mut self.without_candidate));
+        let mut groups = self.cluster.groups.all();
+        groups.retain(|group| {
+            let id = group.id();
+            if id.is_metadata()
+                || may_be_elected(group)
+                || self.cluster.leadership(id).leader.is_some()
+            {
+                return group.recovery() != RecoveryState::Complete;
+            }
+            // A new partition has no candidate either, until its initialiser has written the first entry.
+            let is_complete = group.recovery() == RecoveryState::Complete;
+            let due = if is_complete {
+                before.get(&id).copied().unwrap_or(now + STUCK_AFTER)
+            } else {
+                now
+            };
+            self.without_candidate.insert(id, due);
+            due <= now
+        });
+        groups
+    }
+
+    /// Metadata that a majority has confirmed. It names every node that may have entries of a partition; the
+    /// front of a damaged log may name nodes that have left long ago.
+    async fn newest_metadata(&self) -> Option<Arc<MetadataImage>> {
+        let metadata = self.cluster.groups.get(GroupId::METADATA)?;
+        let is_newest = metadata.recovery() == RecoveryState::Complete
+            && self.cluster.read_barrier().await.is_ok();
+        is_newest.then(|| self.cluster.image())
+    }
+
+    fn combine(
+        &self,
+        group: &RaftGroup,
+        nodes: &ReplicaNodes,
+        answers: &[NodeReplicas],
+    ) -> RecoveringReplica {
+        let answers = answers
+            .iter()
+            .filter_map(|answer| answer.groups.get(&group.id()));
+        let reports = answers.clone().filter_map(|answer| answer.replica.clone());
+        let reports = reports.filter(|report| nodes.members.contains(&report.member));
+        let terms = answers.map(|answer| answer.announced_term);
+        RecoveringReplica {
+            own: ReplicaReport::of(group),
+            others: nodes.all().filter(|node| *node != group.me()).collect(),
+            are_changing: nodes.are_changing,
+            reports: reports
+                .map(|report| (report.member.node(), report))
+                .collect(),
+            announced_term: terms.fold(self.cluster.leaders().term(group.id()), u64::max),
+        }
+    }
+
     fn conclusion(
         &self,
         group: &RaftGroup,
@@ -280,7 +230,8 @@ impl Recoverer {
         let conclusion = replica
             .conclusion()
             .filter(|_| needs_reports(replica.own.recovery));
-        let stuck = self.cluster.leadership(group.id()).leader.is_none();
+        let stuck = self.cluster.leadership(group.id()).leader.is_none()
+            && replica.own.recovery != RecoveryState::Complete;
         match accepts {
             AcceptLoss::Loss if conclusion.is_none() && stuck => replica.best_copy(),
             _ => conclusion,
@@ -292,7 +243,8 @@ impl Recoverer {
         let id = group.id();
         if let Some(end) = conclusion.end.filter(|_| id.is_metadata()) {
             // Remember that topics created up to this index may have had records on the lost disk.
-            self.cluster.disk_loss.mark_replaced(end.index)?;
+            let disk_loss = &self.cluster.disk_loss;
+            disk_loss.set(end.index.max(disk_loss.get())).await?;
         }
         group.recover(conclusion.term, conclusion.end).await?;
         if let Some(end) = conclusion.end {
@@ -305,7 +257,9 @@ impl Recoverer {
     /// Whether a group has no leader, and its replica on this node lost entries and has not
     /// recovered for [`STUCK_AFTER`].
     fn is_stuck(&mut self, id: GroupId, replica: &RecoveringReplica) -> bool {
-        if self.cluster.leadership(id).leader.is_some() {
+        if self.cluster.leadership(id).leader.is_some()
+            || replica.own.recovery == RecoveryState::Complete
+        {
             self.since.remove(&id);
             return false;
         }
@@ -334,22 +288,15 @@ impl Recoverer {
     /// A report counts only if the peer's process was already running when this pass began. A
     /// leader that has restarted since then may have lost entries that it had committed but not
     /// synced.
-    async fn ask(
-        &self,
-        groups: &[Arc<RaftGroup>],
-        peers: &PeerTable,
-    ) -> Vec<(NodeId, BTreeMap<GroupId, ReplicaReport>)> {
+    async fn ask(&self, groups: &[Arc<RaftGroup>], peers: &PeerTable) -> Vec<NodeReplicas> {
+        let ids: Vec<GroupId> = groups.iter().map(|group| group.id()).collect();
         let reports = self.cluster.spec.peers.iter().map(async |peer| {
-            let mine = groups
-                .iter()
-                .filter(|group| others(group).contains(&peer.id));
-            let ids: Vec<GroupId> = mine.map(|group| group.id()).collect();
             let payload = Bytes::from(rmp_serde::to_vec(&ids).ok()?);
             let method = PeerMethod::Repair;
             let response = self.cluster.call(peer.id, method, payload, REPORT_TIMEOUT);
             let reports: NodeReplicas = rmp_serde::from_slice(&response.await.ok()?).ok()?;
             let before = peers.peers.get(&peer.id).and_then(|peer| peer.boot);
-            (before == Some(reports.boot)).then(|| (peer.id, reports.groups.into_iter().collect()))
+            (before == Some(reports.boot)).then_some(reports)
         });
         join_all(reports).await.into_iter().flatten().collect()
     }
@@ -388,12 +335,17 @@ impl Cluster {
     pub async fn answer_recovery(&self, from: NodeId, payload: &Bytes) -> Result<Bytes, String> {
         let ids: Vec<GroupId> =
             rmp_serde::from_slice(payload).map_err(|error| error.to_string())?;
-        let mut reports = Vec::with_capacity(ids.len());
-        for group in ids.into_iter().filter_map(|id| self.groups.get(id)) {
-            if group.status().leads {
+        let mut reports = BTreeMap::new();
+        for id in ids {
+            let group = self.groups.get(id);
+            if let Some(group) = group.as_ref().filter(|group| group.status().leads) {
                 group.resend(from).await;
             }
-            reports.push((group.id(), ReplicaReport::of(&group)));
+            let report = GroupReport {
+                replica: group.as_deref().map(ReplicaReport::of),
+                announced_term: self.leaders().term(id),
+            };
+            reports.insert(id, report);
         }
         let reports = NodeReplicas {
             boot: self.boot,

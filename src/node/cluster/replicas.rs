@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Cluster;
 use crate::model::{GroupId, NodeId, TopicId};
 use crate::node::logging;
-use crate::node::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::node::metadata::{MemberId, MetadataImage, TopicImage};
 use crate::node::partition::{Partition, PartitionApplier};
 use crate::node::raft::{
     Applier, GroupDeps, GroupMembership, LogLoss, RaftGroup, RecoveryState, ReplicaNodes,
@@ -21,10 +21,12 @@ pub async fn reconcile_replicas(cluster: Cluster) {
     let mut seen = HashSet::new();
     loop {
         let now = Arc::clone(&image.borrow_and_update());
-        let complete = cluster.host_all(&now).await;
-        cluster.forget_deleted(&now, &mut seen);
-        cluster.remove_deleted_logs(&now);
-        let complete = complete & cluster.remove_moved_logs().await;
+        let complete = cluster.may_act_on(&now).await && {
+            let complete = cluster.host_all(&now).await;
+            cluster.forget_deleted(&now, &mut seen);
+            cluster.remove_deleted_logs(&now);
+            complete & cluster.remove_moved_logs(&now).await
+        };
         ticks.mark_unchanged();
         let alive = tokio::select! {
             changed = image.changed() => changed.is_ok(),
@@ -42,11 +44,17 @@ impl Cluster {
     /// started or has not recovered yet.
     async fn host_all(&self, image: &MetadataImage) -> bool {
         let wanted = wanted(image, self.spec.node);
-        let running = self.partitions.read().expect("no holder panics").clone();
+        self.stop_unwanted(&wanted).await;
         let mut complete = true;
-        for (group, (topic, index)) in &wanted {
+        if let Err(error) = self.prepare_new_members(&wanted, image.applied).await {
+            tracing::error!(%error, "cannot start the replicas that move to this node");
+            complete = false;
+        }
+        let running = self.partitions.read().expect("no holder panics").clone();
+        for (group, replica) in wanted.iter().filter(|(_, replica)| !self.is_new(replica)) {
+            let (topic, index) = (&replica.topic, &group.partition);
             if let Some(partition) = running.get(group) {
-                let nodes = replica_nodes(&topic.partitions[*index as usize]);
+                let nodes = ReplicaNodes::of(&topic.partitions[*index as usize]);
                 partition.raft().set_nodes(nodes);
                 self.initialise(partition.raft(), topic, *index);
                 // Check a recovering replica again later: if its group turns out to be new, this
@@ -59,13 +67,62 @@ impl Cluster {
                 complete = false;
             }
         }
-        for (group, _) in running {
-            if !wanted.contains_key(&group) {
-                self.stop_replica(group).await;
-                logging::forget_partition(group);
+        complete
+    }
+
+    /// Stops the replicas that were deleted or have moved, also if they have moved back since.
+    async fn stop_unwanted(&self, wanted: &WantedReplicas) {
+        for partition in self.hosted() {
+            let (id, member) = (partition.group(), partition.raft().member());
+            if wanted
+                .get(&id)
+                .is_none_or(|replica| replica.member != member)
+            {
+                self.stop_replica(id).await;
+                logging::forget_partition(id);
             }
         }
-        complete
+    }
+
+    /// Whether a replica has moved to this node, and has never run here.
+    fn is_new(&self, replica: &WantedReplica) -> bool {
+        replica.member.joined_at() > self.last_added.get()
+    }
+
+    /// Removes the logs that earlier members have left in the place of new replicas, for example while
+    /// this node was down. Then stores that these replicas may start.
+    async fn prepare_new_members(&self, wanted: &WantedReplicas, applied: u64) -> io::Result<()> {
+        if !wanted.values().any(|replica| self.is_new(replica)) {
+            return Ok(());
+        }
+        // First, so that no kill lets the earlier member start without its log.
+        self.last_move.set(applied).await?;
+        for id in self.storage.group_ids() {
+            if wanted.get(&id).is_some_and(|replica| self.is_new(replica)) {
+                self.storage.remove_group(id).map_err(io::Error::other)?;
+            }
+        }
+        self.last_added.set(applied).await
+    }
+
+    /// Whether metadata is as new as that for which this node has last added or deleted a replica, or as new as
+    /// any that is left: `repair` can lose entries for good.
+    async fn may_act_on(&self, image: &MetadataImage) -> bool {
+        if image.applied >= self.last_move.get() {
+            return true;
+        }
+        let lowered = async {
+            self.last_added
+                .set(image.applied.min(self.last_added.get()))
+                .await?;
+            self.last_move.set(image.applied).await
+        };
+        self.is_newest(image).await && lowered.await.is_ok()
+    }
+
+    /// Whether a majority confirms that there is no later metadata.
+    async fn is_newest(&self, image: &MetadataImage) -> bool {
+        self.read_barrier().await.is_ok() && self.image().applied == image.applied
     }
 
     /// Removes the leader announcements of deleted topics. A topic that this node has never seen
@@ -83,25 +140,21 @@ impl Cluster {
     /// Removes the logs of replicas that have moved to other nodes. Returns `false` if some are
     /// left.
     ///
-    /// Metadata on this node may be old, and the replica may have returned to this node since. So a
-    /// majority has to confirm first that it has not. At that time the replica does not run, so it
-    /// acknowledges no entries that could get lost here.
-    async fn remove_moved_logs(&self) -> bool {
-        let left = |image: &MetadataImage| {
-            let wanted = wanted(image, self.spec.node);
-            let groups = self.storage.group_ids().into_iter();
-            let exists = |id: &GroupId| image.topic_by_id(id.topic).is_some();
-            let left = groups.filter(|id| exists(id) && !wanted.contains_key(id));
-            let left = left.filter(|id| self.groups.get(*id).is_none());
-            left.collect::<Vec<_>>()
-        };
-        if left(&self.image()).is_empty() {
+    /// After a start, the metadata may be older than such a log. So a majority has to confirm it first.
+    async fn remove_moved_logs(&self, image: &MetadataImage) -> bool {
+        let (wanted, mut moved) = (wanted(image, self.spec.node), self.storage.group_ids());
+        moved.retain(|id| !wanted.contains_key(id) && image.topic_by_id(id.topic).is_some());
+        if moved.is_empty() {
             return true;
         }
-        if self.read_barrier().await.is_err() {
+        if !self.is_newest(image).await {
             return false;
         }
-        for id in left(&self.image()) {
+        if let Err(error) = self.last_move.set(image.applied).await {
+            tracing::error!(%error, "cannot remove the replicas that have moved");
+            return false;
+        }
+        for id in moved {
             self.remove_log(id);
         }
         true
@@ -135,8 +188,8 @@ impl Cluster {
         let (machine, applied) = PartitionApplier::new(log.clone());
         let partition = &topic.partitions[index as usize];
         let members = GroupMembership {
-            me: self.spec.node,
-            nodes: replica_nodes(partition),
+            me: partition.member(self.spec.node),
+            nodes: ReplicaNodes::of(partition),
             log_loss: if self.may_have_hosted(topic, index) {
                 LogLoss::Possible
             } else {
@@ -198,7 +251,7 @@ impl Cluster {
         let moved = &topic.partitions[index as usize].reassignment.since;
         let since = moved.get(&self.spec.node).copied();
         let since = since.unwrap_or_else(|| topic.partition_created_at(index));
-        !knows || since <= self.disk_loss.until()
+        !knows || since <= self.disk_loss.get()
     }
 
     async fn stop_replica(&self, id: GroupId) {
@@ -209,25 +262,28 @@ impl Cluster {
         if let Some(group) = self.groups.remove(id) {
             group.shutdown().await;
         }
-        self.context.leaders.forget(id);
     }
 }
 
-fn replica_nodes(partition: &PartitionImage) -> ReplicaNodes {
-    ReplicaNodes {
-        replicas: partition.replicas.clone(),
-        extra_voter: partition.extra_voter,
-        are_changing: partition.reassignment.is_active(),
-    }
+/// A replica that this node has according to metadata.
+struct WantedReplica {
+    topic: Arc<TopicImage>,
+    member: MemberId,
 }
+
+type WantedReplicas = HashMap<GroupId, WantedReplica>;
 
 /// The partitions whose log `me` stores.
-fn wanted(image: &MetadataImage, me: NodeId) -> HashMap<GroupId, (Arc<TopicImage>, u32)> {
+fn wanted(image: &MetadataImage, me: NodeId) -> WantedReplicas {
     let mut wanted = HashMap::new();
     for topic in image.topics.values() {
         for (index, partition) in (0..).zip(&topic.partitions) {
             if partition.nodes().any(|node| node == me) {
-                wanted.insert(topic.group(index), (Arc::clone(topic), index));
+                let replica = WantedReplica {
+                    topic: Arc::clone(topic),
+                    member: partition.member(me),
+                };
+                wanted.insert(topic.group(index), replica);
             }
         }
     }

@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use super::find::{coordinator, missing};
 use super::internal_topic::partition_of;
 use super::{CoordinatorShard, InternalTopic, StateMachine, limits};
-use crate::model::{GroupId, NodeId};
+use crate::model::NodeId;
 use crate::node::cluster::Cluster;
 use crate::node::metadata::TopicImage;
 use crate::node::partition::Partition;
@@ -36,7 +36,8 @@ pub struct HostedCoordinators<M: StateMachine> {
 
 /// The coordinator for a partition that has a replica on this node.
 struct LocalShard<M: StateMachine> {
-    group: GroupId,
+    /// A partition that leaves this node and returns has another replica.
+    replica: Arc<Partition>,
     shard: LocalCoordinator<M>,
     stop: CancellationToken,
 }
@@ -80,11 +81,6 @@ impl<M: StateMachine> HostedCoordinators<M> {
         let topic = image.topic(self.topic.name);
         let topic = topic.ok_or(ResponseError::NotCoordinator)?;
         let partition = partition_of(key, topic.partitions.len() as u32);
-        if let Some(local) = self.shards().get(&partition)
-            && local.group == topic.group(partition)
-        {
-            return Ok(Arc::clone(&local.shard));
-        }
         let replica = self.cluster.partition(self.topic.name, partition as i32);
         let replica = replica.map_err(|_| ResponseError::NotCoordinator)?;
         Ok(self.start(partition, replica))
@@ -120,7 +116,9 @@ impl<M: StateMachine> HostedCoordinators<M> {
         let mut hosted = self.cluster.hosted();
         hosted.retain(|replica| replica.topic() == self.topic.name);
         self.shards().retain(|_, shard| {
-            let stays = hosted.iter().any(|replica| replica.group() == shard.group);
+            let stays = hosted
+                .iter()
+                .any(|replica| Arc::ptr_eq(replica, &shard.replica));
             if !stays {
                 shard.stop.cancel();
             }
@@ -179,22 +177,21 @@ impl<M: StateMachine> HostedCoordinators<M> {
 
     /// Returns the coordinator of a hosted partition. Starts it if there is none.
     fn start(&self, partition: u32, replica: Arc<Partition>) -> LocalCoordinator<M> {
-        let group = replica.group();
         let mut shards = self.shards();
         if let Some(local) = shards.get(&partition) {
-            if local.group == group {
+            if Arc::ptr_eq(&local.replica, &replica) {
                 return Arc::clone(&local.shard);
             }
             local.stop.cancel();
         }
         let (create, cluster) = (self.create, self.cluster.clone());
         let applied = Arc::clone(&self.applied);
-        let shard = CoordinatorShard::new(replica, move || create(&cluster), applied);
+        let shard = CoordinatorShard::new(Arc::clone(&replica), move || create(&cluster), applied);
         let shard = Arc::new(shard);
         let stop = self.stop.child_token();
         self.tasks.spawn(Arc::clone(&shard).run(stop.clone()));
         let local = LocalShard {
-            group,
+            replica,
             shard: Arc::clone(&shard),
             stop,
         };

@@ -92,6 +92,7 @@ fn partition_status(cluster: &Cluster, partition: &Partition) -> PartitionStatus
         term: u64::try_from(leadership.epoch).unwrap_or(0),
         replicas: partition.raft().replicas(),
         isr: leadership.isr,
+        voters: partition.raft().voters().iter().collect(),
         log_start: offsets.log_start,
         log_end: offsets.log_end,
         high_watermark: offsets.high_watermark,

@@ -22,7 +22,7 @@ use super::campaign::{Campaign, LastLeader, VoterView};
 use super::gossip::{GossipMessage, LogEnds};
 use super::{GossipSender, PeerTable};
 use crate::model::{GroupId, NodeId};
-use crate::node::raft::{FIRST_COMMIT_TIMEOUT, RaftGroup, RaftGroups, RecoveryState};
+use crate::node::raft::{FIRST_COMMIT_TIMEOUT, RaftGroup, RaftGroups};
 
 /// Limit for the groups in which this node campaigns at the same time, in addition to the metadata
 /// group. After a start all groups need a leader. If all elections ran together, they would not
@@ -164,8 +164,7 @@ impl ElectionTask {
         for group in groups {
             let (id, end, status) = (group.id(), group.log().state().last, group.status());
             let view = self.view(&group, &peers, now);
-            let complete = end.is_some() && group.recovery() == RecoveryState::Complete;
-            if status.leads || !complete || !view.may_campaign() {
+            if status.leads || !group.can_campaign() || !view.may_campaign() {
                 // Log ends from other voters are kept for a short time: these voters may have
                 // noticed the loss of the leader before this node does.
                 if self.campaigns.get(&id).is_some_and(|one| one.is_over(now)) {

@@ -117,7 +117,7 @@ async fn lost_leadership(group: &RaftGroup, timeout: Duration) -> bool {
     tokio::time::timeout(timeout, lost).await.is_ok()
 }
 
-/// The follower with the longest log, of those that are connected, not shutting down, not in
+/// The voter with the longest log, of those that are connected, not shutting down, not in
 /// `tried` and at most [`MAX_LAG`] entries behind. Replicas come before an extra voter.
 pub fn next_candidate(group: &RaftGroup, peers: &PeerTable, tried: &[NodeId]) -> Option<NodeId> {
     let end = group.log().state().last.map_or(0, |last| last.index);
@@ -125,9 +125,9 @@ pub fn next_candidate(group: &RaftGroup, peers: &PeerTable, tried: &[NodeId]) ->
         let peer = peers.peers.get(node);
         !tried.contains(node) && peer.is_some_and(|peer| peer.linked && peer.alive && !peer.leaving)
     };
-    let matched = group.matched().into_iter();
+    let (voters, matched) = (group.voters(), group.matched().into_iter());
     matched
-        .filter(|(node, at)| fit(node) && at + MAX_LAG >= end)
+        .filter(|(node, at)| voters.contains(*node) && fit(node) && at + MAX_LAG >= end)
         .max_by_key(|(node, at)| (group.replicas().contains(node), *at))
         .map(|(node, _)| node)
 }

@@ -97,10 +97,6 @@ impl LeaderTable {
         own.cloned().collect()
     }
 
-    pub fn forget(&self, group: GroupId) {
-        self.retain(|id| id != group);
-    }
-
     /// Removes groups that do not exist. Late gossip may have added a deleted group again.
     pub fn retain(&self, exists: impl Fn(GroupId) -> bool) {
         self.0.send_if_modified(|leaders| {

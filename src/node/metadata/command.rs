@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::Assignment;
 use super::config_change::ConfigChange;
 use super::image::{MetadataImage, PartitionImage, TopicImage};
 use crate::model::{NodeId, TopicId};
@@ -51,13 +52,30 @@ pub enum Command {
         node: NodeId,
     },
     /// Starts to move the replicas of a partition to other nodes, or changes the target of a move.
+    Move {
+        topic: TopicId,
+        partition: u32,
+        target: Assignment,
+    },
+    /// Makes the original replicas the target of a move.
+    CancelMove {
+        topic: TopicId,
+        partition: u32,
+    },
+    /// Ends a move, if its target is still the one of this version.
+    EndMove {
+        topic: TopicId,
+        partition: u32,
+        version: u64,
+    },
+    /// [`Self::Move`] in the logs of older versions.
     Reassign {
         topic: TopicId,
         partition: u32,
         replicas: Vec<NodeId>,
         extra_voter: Option<NodeId>,
     },
-    /// Ends a move: the partition's voters are now these replicas and the extra voter.
+    /// [`Self::EndMove`] in the logs of older versions.
     EndReassignment {
         topic: TopicId,
         partition: u32,
@@ -74,6 +92,8 @@ pub enum Outcome {
     Done,
     TopicExists,
     NoSuchTopic,
+    /// No replica of the partition is moving.
+    NoMove,
     ConfigsAltered {
         /// The command's index in the metadata log.
         index: u64,
@@ -147,23 +167,39 @@ impl Command {
                 partition,
                 node,
             } => change_partition(image, topic, partition, |it| it.initialiser = node),
+            Self::Move {
+                topic,
+                partition,
+                target,
+            } => change_partition(image, topic, partition, |moving| moving.move_to(target, at)),
+            Self::CancelMove { topic, partition } => cancel_move(image, topic, partition, at),
+            Self::EndMove {
+                topic,
+                partition,
+                version,
+            } => end_move(image, topic, partition, |moving| {
+                moving.reassignment.version == version
+            }),
             Self::Reassign {
                 topic,
                 partition,
                 replicas,
                 extra_voter,
             } => change_partition(image, topic, partition, |it| {
-                it.reassign(replicas, extra_voter, at);
+                it.move_without_member_ids(
+                    Assignment {
+                        replicas,
+                        extra_voter,
+                    },
+                    at,
+                );
             }),
             Self::EndReassignment {
                 topic,
                 partition,
                 replicas,
-            } => change_partition(image, topic, partition, |it| {
-                // The target may have changed since the command was proposed.
-                if it.target_replicas() == replicas {
-                    it.end_reassignment();
-                }
+            } => end_move(image, topic, partition, |moving| {
+                moving.target().replicas == replicas
             }),
             Self::Noop => Outcome::Done,
         }
@@ -226,15 +262,46 @@ fn delete(image: &mut MetadataImage, id: TopicId) -> Outcome {
     Outcome::Done
 }
 
+fn cancel_move(image: &mut MetadataImage, id: TopicId, partition: u32, at: u64) -> Outcome {
+    let Some(partition) = find_partition(image, id, partition) else {
+        return Outcome::NoSuchTopic;
+    };
+    if !partition.reassignment.is_active() {
+        return Outcome::NoMove;
+    }
+    partition.move_to(partition.original(), at);
+    Outcome::Done
+}
+
+/// Ends a move, unless its target has changed since the command was proposed.
+fn end_move(
+    image: &mut MetadataImage,
+    id: TopicId,
+    partition: u32,
+    has_same_target: impl FnOnce(&PartitionImage) -> bool,
+) -> Outcome {
+    change_partition(image, id, partition, |partition| {
+        if has_same_target(partition) {
+            partition.end_move();
+        }
+    })
+}
+
+fn find_partition(
+    image: &mut MetadataImage,
+    id: TopicId,
+    index: u32,
+) -> Option<&mut PartitionImage> {
+    find(image, id)?.partitions.get_mut(index as usize)
+}
+
 fn change_partition(
     image: &mut MetadataImage,
     id: TopicId,
     partition: u32,
     change: impl FnOnce(&mut PartitionImage),
 ) -> Outcome {
-    let topic = find(image, id);
-    let partition = topic.and_then(|topic| topic.partitions.get_mut(partition as usize));
-    let Some(partition) = partition else {
+    let Some(partition) = find_partition(image, id, partition) else {
         return Outcome::NoSuchTopic;
     };
     change(partition);
@@ -368,5 +435,39 @@ mod tests {
                 first: PRODUCER_ID_BLOCK
             }
         );
+    }
+
+    #[test]
+    fn a_move_ends_only_with_its_newest_target_and_cannot_be_cancelled_afterwards() {
+        let mut image = MetadataImage::default();
+        let orders = topic("orders", 1);
+        let (topic, partition) = (orders.id, 0);
+        create_topic(&mut image, orders);
+        for (node, at) in [(3, 8), (4, 9), (3, 10)] {
+            let target = Assignment {
+                replicas: vec![NodeId(node)],
+                extra_voter: None,
+            };
+            Command::Move {
+                topic,
+                partition,
+                target,
+            }
+            .apply(&mut image, at);
+        }
+        for (version, replicas) in [(8, 4), (10, 1)] {
+            Command::EndMove {
+                topic,
+                partition,
+                version,
+            }
+            .apply(&mut image, version + 3);
+            assert_eq!(
+                image.topics["orders"].partitions[0].replicas.len(),
+                replicas
+            );
+        }
+        let cancel = Command::CancelMove { topic, partition };
+        assert_eq!(cancel.apply(&mut image, 14), Outcome::NoMove);
     }
 }

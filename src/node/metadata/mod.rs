@@ -7,8 +7,10 @@ mod applier;
 mod command;
 mod config_change;
 mod image;
+mod reassignment;
 
 pub use applier::MetadataApplier;
 pub use command::{Command, Outcome, PRODUCER_ID_BLOCK};
 pub use config_change::{ConfigChange, ConfigOperation, ListChange};
-pub use image::{ALL_BROKERS, MetadataImage, PartitionImage, Reassignment, TopicImage};
+pub use image::{ALL_BROKERS, MetadataImage, PartitionImage, TopicImage};
+pub use reassignment::{Assignment, MemberId, Reassignment};

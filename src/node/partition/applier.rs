@@ -12,7 +12,7 @@ use super::producers::{BatchKey, ProducerTable};
 use crate::model::Bug;
 use crate::node::planted_bugs;
 use crate::node::raft::{Applier, ApplyResult};
-use crate::node::storage::{CompactionPlan, GroupLog, LogPosition, decode_log_start};
+use crate::node::storage::{CompactionPlan, GroupLog, LogPosition, decode_clock, decode_log_start};
 use crate::protocol::records::{BatchHeader, Marker};
 
 /// The producer table as of the last applied entry. The proposer detects duplicate batches with it.
@@ -80,11 +80,11 @@ impl PartitionApplier {
         let mut producers = self.producers.write().expect("no holder panics");
         while let Ok(header) = BatchHeader::parse(&rest) {
             first.get_or_insert(header.base_offset);
-            producers.advance_time(header.max_timestamp);
             end = header.last_offset() + 1;
             let batch = rest.split_to(header.size().min(rest.len()));
             if header.is_control() {
                 self.end_transaction(&mut producers, &batch, header.base_offset);
+                producers.note_timestamp(&header);
                 continue;
             }
             match BatchKey::of(&header) {
@@ -92,6 +92,7 @@ impl PartitionApplier {
                 None if header.is_idempotent() => producers.note_without_sequence(&header),
                 None => {}
             }
+            producers.note_timestamp(&header);
             if header.is_transactional() {
                 producers.open_transaction(header.producer_id, header.base_offset);
             }
@@ -132,6 +133,13 @@ impl Applier for PartitionApplier {
             self.publish(self.high_watermark());
             return ApplyResult::Nothing;
         }
+        if let Some(now_ms) = decode_clock(data) {
+            self.producers
+                .write()
+                .expect("no holder panics")
+                .set_time(now_ms);
+            return ApplyResult::Nothing;
+        }
         if let Some(plan) = CompactionPlan::decode(data) {
             self.log.set_compaction_plan(plan);
             let mut producers = self.producers.write().expect("no holder panics");
@@ -148,12 +156,11 @@ impl Applier for PartitionApplier {
     fn state(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_i64(self.high_watermark());
-        self.producers
-            .read()
-            .expect("no holder panics")
-            .encode(&mut out);
+        let producers = self.producers.read().expect("no holder panics");
+        producers.encode(&mut out);
         out.put_i64(self.log.log_start());
         out.put(self.log.compaction_plan().encode());
+        producers.encode_idle_times(&mut out);
         out.freeze()
     }
 
@@ -164,8 +171,12 @@ impl Applier for PartitionApplier {
         if !state.is_empty() {
             self.log.raise_log_start(state.try_get_i64()?);
         }
-        let plan = CompactionPlan::decode(&state).unwrap_or_default();
-        self.log.set_compaction_plan(plan);
+        let plan = state.split_to(CompactionPlan::BYTES.min(state.len()));
+        self.log
+            .set_compaction_plan(CompactionPlan::decode(&plan).unwrap_or_default());
+        if !state.is_empty() {
+            producers.decode_idle_times(&mut state)?;
+        }
         producers.drop_aborted_below(self.marker_start());
         *self.producers.write().expect("no holder panics") = producers;
         self.publish(next_offset);

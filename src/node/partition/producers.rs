@@ -21,9 +21,9 @@ use crate::protocol::records::BatchHeader;
 pub use self::transactions::{AbortedTransaction, TransactionGuard};
 use self::transactions::{ProducerTransaction, Transactions};
 
-/// Interval between two removals of expired producers, in log time (see [`ProducerTable`]).
+/// The least time between two clock entries (see [`ProducerTable`]).
 const EXPIRE_EVERY_MS: i64 = 3_600_000;
-/// The log time (see [`ProducerTable`]) before any batch with a timestamp was applied.
+/// Stands for a time that no clock entry has given yet.
 const NO_TIME: i64 = -1;
 
 /// Number of batches kept per producer. An idempotent producer has at most five in flight.
@@ -81,9 +81,10 @@ struct ProducerEntry {
     epoch: i16,
     /// First sequence, last sequence and base offset of the last batches, oldest first.
     batches: VecDeque<(i32, i32, i64)>,
-    /// The log time (see [`ProducerTable`]) when the producer's last batch was applied. The
-    /// timestamps in the batch can be older, for example in copied records.
-    last_time: i64,
+    /// The time of the first clock entry after the producer's last batch, or [`NO_TIME`].
+    idle_since: i64,
+    /// The largest timestamp in that batch, which the client has chosen.
+    last_timestamp: i64,
     transaction: ProducerTransaction,
 }
 
@@ -104,11 +105,13 @@ pub struct ProducerState {
 
 /// The producer table of a partition.
 ///
-/// A producer expires a day after its last batch. Time is measured as *log time*: the largest
-/// timestamp of all applied batches. So all replicas expire the same producers at the same entry.
+/// A producer expires a day after its last batch. The leader writes its time into the log, in a *clock entry*,
+/// so all replicas expire the same producers at the same entry. The timestamps of batches do not count: a
+/// client that loads history would expire the others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerTable {
     by_id: BTreeMap<i64, ProducerEntry>,
+    /// The time of the last clock entry, in ms since the Unix epoch.
     time: i64,
     /// The largest producer id that has expired. Ids are allocated in ascending order, so an
     /// unknown producer with a higher id has not expired.
@@ -180,27 +183,26 @@ impl ProducerTable {
         })
     }
 
-    /// Advances the log time. Called for each applied batch, whether its producer is idempotent or
-    /// not.
-    pub fn advance_time(&mut self, timestamp: i64) {
-        let before = self.time;
-        self.time = before.max(timestamp);
-        if before == NO_TIME {
-            // A table that was written by an older version has no times. Its producers get the time
-            // of this batch.
-            for producer in self.by_id.values_mut() {
-                producer.last_time = self.time;
-            }
-        } else if before / EXPIRE_EVERY_MS < self.time / EXPIRE_EVERY_MS {
-            self.expire();
-        }
+    /// Whether the leader has to write a clock entry.
+    pub fn needs_time(&self, now_ms: i64) -> bool {
+        let would_change = |producer: &ProducerEntry| {
+            producer.idle_since == NO_TIME || producer.is_expired(now_ms)
+        };
+        now_ms.abs_diff(self.time) >= EXPIRE_EVERY_MS as u64
+            && self.by_id.values().any(would_change)
     }
 
-    fn expire(&mut self) {
-        let oldest = self.time - PRODUCER_ID_EXPIRATION.as_millis() as i64;
-        let expired = self.by_id.extract_if(.., |_, producer| {
-            producer.last_time < oldest && producer.transaction.first_offset.is_none()
-        });
+    /// Applies a clock entry.
+    pub fn set_time(&mut self, now_ms: i64) {
+        self.time = now_ms;
+        for producer in self.by_id.values_mut() {
+            if producer.idle_since == NO_TIME {
+                producer.idle_since = now_ms;
+            }
+        }
+        let expired = self
+            .by_id
+            .extract_if(.., |_, producer| producer.is_expired(now_ms));
         if let Some((id, _)) = expired.last() {
             self.expired_upto = self.expired_upto.max(id);
         }
@@ -226,15 +228,23 @@ impl ProducerTable {
         self.active(header.producer_id, header.producer_epoch);
     }
 
-    /// The entry of a producer, which is added if needed. Its last time is now.
+    /// Stores the timestamp of a batch that was added, for DescribeProducers.
+    pub fn note_timestamp(&mut self, header: &BatchHeader) {
+        if let Some(producer) = self.by_id.get_mut(&header.producer_id) {
+            producer.last_timestamp = header.max_timestamp;
+        }
+    }
+
+    /// The entry of a producer that has written a batch. It is added if needed.
     fn active(&mut self, id: i64, epoch: i16) -> &mut ProducerEntry {
         let producer = self.by_id.entry(id).or_insert_with(|| ProducerEntry {
             epoch,
             batches: VecDeque::new(),
-            last_time: self.time,
+            idle_since: NO_TIME,
+            last_timestamp: NO_TIME,
             transaction: ProducerTransaction::default(),
         });
-        producer.last_time = self.time;
+        producer.idle_since = NO_TIME;
         producer
     }
 
@@ -243,7 +253,7 @@ impl ProducerTable {
             producer_id: *id,
             producer_epoch: producer.epoch,
             last_sequence: producer.batches.back().map_or(-1, |batch| batch.1),
-            last_timestamp: producer.last_time,
+            last_timestamp: producer.last_timestamp,
             coordinator_epoch: producer.transaction.coordinator_epoch,
             transaction_start: producer.transaction.first_offset,
         })
@@ -266,12 +276,27 @@ impl ProducerTable {
         out.put_i64(self.time);
         out.put_i64(self.expired_upto);
         for producer in self.by_id.values() {
-            out.put_i64(producer.last_time);
+            out.put_i64(producer.last_timestamp);
         }
         for producer in self.by_id.values() {
             producer.transaction.encode(out);
         }
         self.transactions.encode(out);
+    }
+
+    /// Appends what [`Self::encode`] lacks. Older versions did not write it; their producers are idle from
+    /// the next clock entry on.
+    pub fn encode_idle_times(&self, out: &mut BytesMut) {
+        for producer in self.by_id.values() {
+            out.put_i64(producer.idle_since);
+        }
+    }
+
+    pub fn decode_idle_times(&mut self, bytes: &mut Bytes) -> io::Result<()> {
+        for producer in self.by_id.values_mut() {
+            producer.idle_since = bytes.try_get_i64()?;
+        }
+        Ok(())
     }
 
     /// Decodes a table, which may have been written by an older version.
@@ -293,7 +318,8 @@ impl ProducerTable {
             let producer = ProducerEntry {
                 epoch,
                 batches,
-                last_time: NO_TIME,
+                idle_since: NO_TIME,
+                last_timestamp: NO_TIME,
                 transaction: ProducerTransaction::default(),
             };
             by_id.insert(id, producer);
@@ -306,7 +332,7 @@ impl ProducerTable {
         }
         let (time, expired_upto) = (bytes.try_get_i64()?, bytes.try_get_i64()?);
         for producer in by_id.values_mut() {
-            producer.last_time = bytes.try_get_i64()?;
+            producer.last_timestamp = bytes.try_get_i64()?;
         }
         let mut table = Self {
             by_id,
@@ -322,6 +348,11 @@ impl ProducerTable {
 }
 
 impl ProducerEntry {
+    fn is_expired(&self, now_ms: i64) -> bool {
+        let oldest = now_ms.saturating_sub(PRODUCER_ID_EXPIRATION.as_millis() as i64);
+        (0..oldest).contains(&self.idle_since) && self.transaction.first_offset.is_none()
+    }
+
     /// Whether a batch ends at or before the last appended one.
     fn has_passed(&self, key: &BatchKey) -> bool {
         let last = self.batches.back();

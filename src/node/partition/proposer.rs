@@ -5,6 +5,8 @@
 //! regains leadership in between, the proposal fails instead of appending a duplicate. Waiting
 //! batches are proposed together as one entry.
 
+mod wrong_acks;
+
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -32,6 +34,8 @@ use crate::protocol::records::{self, BatchHeader, Marker};
 
 /// Target size of an entry in bytes. A single batch may be larger.
 const ENTRY_BYTES: usize = 1 << 20;
+/// No batch is added to an entry with this many records, because the storage counts them in 32 bits.
+const ENTRY_RECORDS: i64 = 1 << 24;
 /// Maximum number of entries that are proposed but not applied yet.
 const MAX_IN_FLIGHT: usize = 8;
 /// Leader epoch of a new batch. The storage sets the real epoch when it appends the batch.
@@ -202,7 +206,7 @@ impl Proposer {
                 }
                 None => reject(append, ResponseError::NotLeaderOrFollower),
             }
-            if entry.bytes.len() + size <= ENTRY_BYTES {
+            if entry.bytes.len() + size <= ENTRY_BYTES && entry.records < ENTRY_RECORDS {
                 next = self.queue.try_recv().ok();
             }
         }
@@ -444,38 +448,6 @@ impl Proposer {
 
     fn log_end(&self) -> i64 {
         self.group.log().log_end()
-    }
-}
-
-/// Used only by planted bugs, which make a node misbehave to test the checks of the scenarios.
-impl Proposer {
-    /// Acknowledges batches before they are committed, so that acknowledged records can get lost.
-    fn ack_early(&self, batches: &mut [PendingBatch], base: i64) {
-        for batch in batches {
-            for (reply, _) in batch.waiting.drain(..) {
-                self.answer(reply, base + batch.offset_in_entry);
-            }
-        }
-    }
-
-    /// With the bug `AckWhenDeposed`, a former leader acknowledges and drops new batches for a few
-    /// seconds.
-    fn acks_when_deposed(&self) -> bool {
-        planted_bugs::planted(Bug::AckWhenDeposed) && self.last_rejection.is_recent()
-    }
-
-    fn ack_in_flight(&mut self) {
-        let mut in_flight = std::mem::take(&mut self.in_flight);
-        for (batches, base) in in_flight.iter_mut().zip(self.predictor.bases()) {
-            self.ack_early(batches, base);
-        }
-        self.in_flight = in_flight;
-    }
-
-    fn ack_and_drop(&mut self, append: AppendRequest) {
-        let records = i64::from(append.header.last_offset_delta) + 1;
-        let base = self.predictor.predict_dropped(self.log_end(), records);
-        self.answer(append.reply, base);
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::Offsets;
-use super::applier::AppliedState;
+use super::applier::{AppliedState, SharedProducers};
 use super::compaction::{Compaction, CompactionThread};
 use super::proposer::{AppendPermission, Proposer};
 use crate::model::configs::TopicConfigs;
@@ -17,9 +17,10 @@ use crate::node::metadata::{MetadataImage, TopicImage};
 use crate::node::now_ms;
 use crate::node::planted_bugs;
 use crate::node::raft::RaftGroup;
+use crate::node::storage::{RetentionLimits, encode_clock, encode_log_start};
 
-/// Number of ticks (seconds) between two retention checks.
-const RETENTION_TICKS: u64 = 5;
+/// Number of ticks (seconds) between two purges of entries that were compacted or deleted.
+const PURGE_TICKS: u64 = 5;
 
 /// The parts of a node that its replicas use.
 #[derive(Clone)]
@@ -43,6 +44,7 @@ pub struct Replica {
     topic: Arc<TopicImage>,
     noop_term: watch::Receiver<u64>,
     offsets: watch::Receiver<Offsets>,
+    producers: SharedProducers,
     compaction: Compaction,
     /// The leader epoch; `None` while this replica does not lead.
     leading: watch::Sender<Option<i32>>,
@@ -53,6 +55,9 @@ pub struct Replica {
     /// The leader's last log index at the latest tick and at the tick before it. A follower that
     /// has not reached the older index is no longer in sync.
     tick_log_ends: [u64; 2],
+    /// The number of retention intervals of this node that had passed at the last tick.
+    retention_checks: Option<u64>,
+    is_purge_due: bool,
     is_retention_due: bool,
 }
 
@@ -66,7 +71,8 @@ impl Replica {
         let thread = context.compaction.clone();
         Self {
             announcer: Announcer::new(Arc::clone(&group), context.gossip.clone()),
-            compaction: Compaction::new(Arc::clone(&group), applied.producers, thread),
+            compaction: Compaction::new(Arc::clone(&group), Arc::clone(&applied.producers), thread),
+            producers: applied.producers,
             group,
             topic,
             noop_term: applied.noop_term,
@@ -75,6 +81,8 @@ impl Replica {
             appending: watch::Sender::new(None),
             context,
             tick_log_ends: [0; 2],
+            retention_checks: None,
+            is_purge_due: false,
             is_retention_due: false,
         }
     }
@@ -179,7 +187,7 @@ impl Replica {
         let (image, topic) = self.current();
         let broker = (self.group.me(), &*self.context.settings);
         let configs = image.topic_configs(&topic, broker);
-        configs.min_insync_replicas(self.group.replicas().len())
+        configs.min_insync_replicas(self.group.nodes().replication_factor)
     }
 
     /// The current metadata, and the topic with its current configs.
@@ -236,7 +244,7 @@ impl Replica {
     }
 
     /// Runs every second. If this replica leads, updates the log end that it announces to the other
-    /// nodes. Continues compaction, and applies retention every [`RETENTION_TICKS`] seconds.
+    /// nodes. Continues compaction, and expires producers and records when that is due.
     fn tick(&mut self, count: u64) {
         self.announcer.update_log_end();
         let log_end = self.group.log().state().last.map_or(0, |last| last.index);
@@ -246,29 +254,59 @@ impl Replica {
         let configs = image.topic_configs(&topic, (self.group.me(), &settings));
         let term = self.append_permission().map(|permission| permission.term);
         let stable = self.offsets.borrow().last_stable;
-        self.is_retention_due |=
-            count.is_multiple_of(RETENTION_TICKS) || planted_bugs::planted(Bug::RetentionTooEarly);
+        if let Some(term) = term
+            && self
+                .producers
+                .read()
+                .expect("no holder panics")
+                .needs_time(now_ms())
+        {
+            self.group.propose_in_task(encode_clock(now_ms()), term);
+        }
+        let checks = count / settings.retention_check_ms().div_ceil(1000);
+        self.is_retention_due |= self
+            .retention_checks
+            .replace(checks)
+            .is_some_and(|before| checks > before)
+            || planted_bugs::planted(Bug::RetentionTooEarly);
+        self.is_purge_due |= self.is_retention_due || count.is_multiple_of(PURGE_TICKS);
         // A pass still needs the segments that it has not replaced yet.
-        if self.is_retention_due && !self.compaction.is_running() {
-            self.is_retention_due = false;
-            if let Err(error) = self.apply_retention(&configs) {
+        if self.is_purge_due && !self.compaction.is_running() {
+            let limits = self.retention_limits(&configs);
+            (self.is_purge_due, self.is_retention_due) = (false, false);
+            if let Err(error) = self.purge(limits, term) {
                 tracing::warn!(group = %self.group.id(), %error, "cannot apply retention");
             }
         }
         self.compaction.tick(&configs, term, stable);
     }
 
-    fn apply_retention(&self, configs: &TopicConfigs<'_>) -> io::Result<()> {
-        let (retention_ms, kept_bytes) = if configs.is_deleted() {
-            let kept_bytes = planted_bugs::kept_bytes(configs.retention_bytes());
-            (configs.retention_ms(), kept_bytes)
+    fn retention_limits(&self, configs: &TopicConfigs<'_>) -> RetentionLimits {
+        let (retention_ms, retention_bytes) = if self.is_retention_due && configs.is_deleted() {
+            (
+                configs.retention_ms(),
+                planted_bugs::kept_bytes(configs.retention_bytes()),
+            )
         } else {
             (-1, -1)
         };
-        let (committed, log, now) = (self.group.applied(), self.group.log(), now_ms());
-        log.expire_compacted(now, retention_ms, kept_bytes)?;
-        let point = log.retention_point(now, retention_ms, kept_bytes, committed);
-        if let Some(upto) = point {
+        RetentionLimits {
+            now_ms: now_ms(),
+            retention_ms,
+            retention_bytes,
+        }
+    }
+
+    /// `term` is set while this replica accepts appends.
+    fn purge(&self, limits: RetentionLimits, term: Option<u64>) -> io::Result<()> {
+        let (log, high_watermark) = (self.group.log(), self.offsets.borrow().high_watermark);
+        log.date_segments(limits.now_ms);
+        let expired = log.expired_end(limits).filter(|end| *end <= high_watermark);
+        if let (Some(end), Some(term)) = (expired, term) {
+            self.group.propose_in_task(encode_log_start(end), term);
+        }
+        log.expire_compacted(limits)?;
+        if let Some(upto) = log.retention_point(limits, self.group.applied()) {
             let group = Arc::clone(&self.group);
             self.group.spawn(async move { group.purge(upto).await });
         }

@@ -12,6 +12,7 @@ use super::*;
 use crate::model::{BootId, ClusterId, GroupId, NodePorts, NodeSpec, Settings, SyncMode, TopicId};
 use crate::node::leadership::GossipSender;
 use crate::node::link::{Links, PeerHandler, PeerMethod};
+use crate::node::metadata::MemberId;
 use crate::node::raft::{GroupDeps, GroupEvents, GroupMembership, LogLoss, ReplicaNodes};
 use crate::node::storage::{LogKind, Storage, StorageOptions};
 use crate::protocol::records::{BatchBuilder, TransactionResult, records};
@@ -191,12 +192,8 @@ async fn start_partition(storage: &Storage, context: NodeContext) -> Arc<Partiti
     let is_new = log.state().last.is_none();
     let (machine, applied) = PartitionApplier::new(log.clone());
     let members = GroupMembership {
-        me: ME,
-        nodes: ReplicaNodes {
-            replicas: vec![ME],
-            extra_voter: None,
-            are_changing: false,
-        },
+        me: MemberId::new(ME, 0),
+        nodes: ReplicaNodes::fixed(vec![ME]),
         log_loss: LogLoss::Impossible,
     };
     let deps = GroupDeps {

@@ -3,6 +3,8 @@
 //! Messages are MessagePack. The data of entries and snapshots is sent after the message instead of
 //! inside it, so that the receiver can slice the received frame and copies nothing. A malformed
 //! message causes an error and cannot make this node allocate much memory.
+//!
+//! A request that can change a replica's log or vote begins with the id of the member that it is for.
 
 use std::io;
 
@@ -13,6 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::types::{EntryData, SnapshotMeta, TypeConfig, Vote};
+use crate::node::metadata::MemberId;
 
 /// Initial buffer size: enough for a message without entries.
 const MESSAGE_BYTES: usize = 128;
@@ -20,12 +23,24 @@ const MESSAGE_BYTES: usize = 128;
 const ENTRY_BYTES: usize = 64;
 
 pub fn encode(message: &impl Serialize) -> Bytes {
-    encode_with_data(message, &[])
+    rmp_serde::to_vec(message)
+        .expect("a message is plain data")
+        .into()
 }
 
-fn encode_with_data(message: &impl Serialize, data: &[&Bytes]) -> Bytes {
+pub fn encode_for(to: MemberId, request: &impl Serialize) -> Bytes {
+    encode_with_data(to, request, &[])
+}
+
+/// Removes the member id from the front of a request. The functions that decode expect the rest.
+pub fn take_member(request: &mut Bytes) -> io::Result<MemberId> {
+    Ok(MemberId(request.try_get_u64()?))
+}
+
+fn encode_with_data(to: MemberId, message: &impl Serialize, data: &[&Bytes]) -> Bytes {
     let data_bytes: usize = data.iter().map(|data| ENTRY_BYTES + data.len()).sum();
     let mut out = BytesMut::with_capacity(MESSAGE_BYTES + data_bytes).writer();
+    out.get_mut().put_u64(to.0);
     rmp_serde::encode::write(&mut out, message).expect("a message is plain data");
     let mut out = out.into_inner();
     for data in data {
@@ -70,13 +85,13 @@ pub fn malformed(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-pub fn encode_append(request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
+pub fn encode_append(to: MemberId, request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
     let entries = request.entries.iter();
     let data = entries.filter_map(|entry| match &entry.payload {
         EntryPayload::Normal(EntryData { bytes }) => Some(bytes),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     });
-    encode_with_data(request, &data.collect::<Vec<_>>())
+    encode_with_data(to, request, &data.collect::<Vec<_>>())
 }
 
 pub fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest<TypeConfig>> {
@@ -91,8 +106,8 @@ pub fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest<TypeCo
 }
 
 /// `vote` is the vote of the leader that sends the snapshot.
-pub fn encode_snapshot(vote: &Vote, meta: &SnapshotMeta, data: &Bytes) -> Bytes {
-    encode_with_data(&(vote, meta), &[data])
+pub fn encode_snapshot(to: MemberId, vote: &Vote, meta: &SnapshotMeta, data: &Bytes) -> Bytes {
+    encode_with_data(to, &(vote, meta), &[data])
 }
 
 pub fn decode_snapshot(mut bytes: Bytes) -> io::Result<(Vote, SnapshotMeta, Bytes)> {

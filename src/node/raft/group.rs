@@ -4,6 +4,7 @@ mod compacted;
 mod membership;
 mod pre_vote;
 mod recovery;
+mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -17,7 +18,6 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftDataMetrics;
-use openraft::raft::VoteRequest;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Raft, ReadPolicy, ServerState};
 use tokio::sync::{RwLock as AsyncRwLock, RwLockReadGuard, watch};
@@ -27,13 +27,14 @@ use super::election_stats::{ElectionStats, LastCountedLeader};
 use super::network::PeerNetworkFactory;
 use super::state_machine::{Applier, ApplyResult, GroupStateMachine, NextSnapshotPosition};
 use super::store::RaftLogStore;
-use super::types::{self, CommittedLeaderId, EntryData, RPC_TIMEOUT, TypeConfig, Vote};
+use super::types::{self, CommittedLeaderId, EntryData, RPC_TIMEOUT, TypeConfig};
 use super::voters::Voters;
 use crate::model::{BootId, GroupId, NodeId};
 use crate::node::link::Links;
+use crate::node::metadata::MemberId;
 use crate::node::storage::{GroupLog, LogPosition};
 
-pub use membership::{GroupMembership, ReplicaNodes};
+pub use membership::{GroupMembership, Members, MembershipChange, ReplicaNodes};
 pub use pre_vote::FIRST_COMMIT_TIMEOUT;
 pub use recovery::RecoveryState;
 
@@ -68,7 +69,7 @@ pub enum WriteError {
 
 pub struct RaftGroup {
     id: GroupId,
-    me: NodeId,
+    me: MemberId,
     nodes: RwLock<Arc<ReplicaNodes>>,
     raft: Raft<TypeConfig, GroupStateMachine>,
     log: GroupLog,
@@ -188,7 +189,7 @@ impl RaftGroup {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let configurations = metrics.membership_config.membership().get_joint_config();
-        let ids = |voters: &BTreeSet<u64>| voters.iter().copied().map(NodeId).collect();
+        let ids = |voters: &BTreeSet<u64>| voters.iter().map(|id| MemberId(*id).node()).collect();
         let configurations: Vec<Vec<NodeId>> = configurations.iter().map(ids).collect();
         if configurations.iter().all(Vec::is_empty) {
             return Voters::uniform(&nodes);
@@ -232,8 +233,7 @@ impl RaftGroup {
     /// Makes all voters members of the new group and starts its first election. Called on one node,
     /// once in the group's life.
     pub async fn initialize(&self) {
-        let ids: BTreeSet<u64> = self.nodes().all().map(|node| node.0).collect();
-        match self.raft.initialize(ids).await {
+        match self.raft.initialize(self.member_ids()).await {
             Ok(()) => {
                 self.elections.count_campaign();
                 tracing::info!(group = %self.id, "initialised the group");
@@ -272,6 +272,19 @@ impl RaftGroup {
         })
     }
 
+    /// Proposes an entry whose result does not matter: if leadership is lost, the next leader proposes its own.
+    pub fn propose_in_task(self: &Arc<Self>, data: Bytes, term: u64) {
+        let group = Arc::clone(self);
+        self.spawn(async move {
+            let Some(_guard) = group.begin_call().await else {
+                return;
+            };
+            if let Ok(commit) = group.propose(data, term).await {
+                drop(commit.await);
+            }
+        });
+    }
+
     /// Begins a call into openraft that the caller may cancel by dropping its future. Returns
     /// `None` once the group is shutting down.
     ///
@@ -307,7 +320,12 @@ impl RaftGroup {
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.iter().flatten();
         replication
-            .map(|(node, id)| (NodeId(*node), id.as_ref().map_or(0, openraft::LogId::index)))
+            .map(|(node, id)| {
+                (
+                    MemberId(*node).node(),
+                    id.as_ref().map_or(0, openraft::LogId::index),
+                )
+            })
             .collect()
     }
 
@@ -348,46 +366,6 @@ impl RaftGroup {
         }
     }
 
-    /// Called when a peer has reconnected. If this node leads the group, it sends entries and the
-    /// commit index at once, without backoff. A restarted follower does not know the commit index.
-    pub async fn on_peer_reconnect(&self, peer: NodeId) {
-        if self.status().leads {
-            // These calls fail only if the group is shutting down.
-            drop(self.raft.trigger().reset_backoff([peer.0]).await);
-            drop(self.raft.trigger().heartbeat().await);
-        }
-    }
-
-    /// Sends entries again to a replica that has lost them. openraft permits this only after an
-    /// explicit call, because the replica had acknowledged the entries.
-    pub async fn resend(&self, peer: NodeId) {
-        drop(self.raft.trigger().allow_next_revert(&peer.0, true).await);
-        self.on_peer_reconnect(peer).await;
-    }
-
-    /// Transfers leadership to a follower, which must be connected and have caught up.
-    pub async fn transfer(&self, to: NodeId) {
-        drop(self.raft.trigger().transfer_leader(to.0).await);
-    }
-
-    /// Ends this node's leadership, so that the voters elect a leader in the next term.
-    ///
-    /// After a failed transfer to `to`, openraft accepts no new entries in the current term, and
-    /// ignores the campaign of a leader. So this node grants `to` its vote in the next term, as if
-    /// `to` had requested it. If `to` campaigns later, this node checks its log as usual.
-    pub async fn step_down(&self, to: NodeId) {
-        let status = self.status();
-        if !status.leads {
-            return;
-        }
-        let last = self.log.state().last.map(types::log_id);
-        let mut request = VoteRequest::new(Vote::new(status.term + 1, to.0), last);
-        request.leadership_transfer = true;
-        if let Err(error) = self.raft.vote(request).await {
-            tracing::warn!(group = %self.id, %error, "cannot end the leadership");
-        }
-    }
-
     /// Removes the entries up to `upto`, which must be the end of a sealed segment. The state that
     /// was stored when the segment was sealed becomes the snapshot that openraft needs before a
     /// purge.
@@ -416,7 +394,7 @@ impl RaftGroup {
     }
 
     pub fn me(&self) -> NodeId {
-        self.me
+        self.me.node()
     }
 
     pub fn raft(&self) -> &Raft<TypeConfig, GroupStateMachine> {
@@ -443,7 +421,7 @@ pub struct GroupDeps<'a> {
 /// when one of these changes. `closing` is set when the group shuts down.
 fn publish_status(
     raft: &Raft<TypeConfig, GroupStateMachine>,
-    (id, me): (GroupId, NodeId),
+    (id, me): (GroupId, MemberId),
     deps: &GroupDeps<'_>,
     closing: Arc<AtomicBool>,
 ) -> watch::Receiver<RaftStatus> {
@@ -451,12 +429,12 @@ fn publish_status(
     let events = deps.signals.clone();
     let mut last = LastCountedLeader::default();
     let first = RaftStatus::of(&metrics.borrow_watched(), me);
-    last.see(first, me, &events.elections);
+    last.see(first, me.node(), &events.elections);
     let (sender, receiver) = watch::channel(first);
     deps.tasks.spawn(async move {
         while metrics.changed().await.is_ok() {
             let now = RaftStatus::of(&metrics.borrow_watched(), me);
-            last.see(now, me, &events.elections);
+            last.see(now, me.node(), &events.elections);
             let old = *sender.borrow();
             if old != now {
                 sender.send_replace(now);
@@ -482,11 +460,14 @@ fn publish_status(
 }
 
 impl RaftStatus {
-    fn of(metrics: &openraft::metrics::RaftServerMetrics<TypeConfig>, me: NodeId) -> Self {
+    fn of(metrics: &openraft::metrics::RaftServerMetrics<TypeConfig>, me: MemberId) -> Self {
+        let leader = metrics
+            .current_leader
+            .filter(|id| *id != recovery::NO_CANDIDATE);
         Self {
             term: metrics.vote.leader_id.term,
-            leader: metrics.current_leader.map(NodeId),
-            leads: metrics.state == ServerState::Leader && metrics.current_leader == Some(me.0),
+            leader: leader.map(|id| MemberId(id).node()),
+            leads: metrics.state == ServerState::Leader && leader == Some(me.0),
         }
     }
 }

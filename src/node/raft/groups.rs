@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::group::RaftGroup;
 use crate::model::GroupId;
+use crate::node::metadata::MemberId;
 
 type Groups = HashMap<GroupId, Arc<RaftGroup>>;
 
@@ -36,13 +37,20 @@ impl RaftGroups {
 
     /// Waits for a group that may be about to start. The nodes start the replicas of a new
     /// partition a few milliseconds apart, and the first vote request must not fail because of this
-    /// difference.
-    pub async fn wait(&self, id: GroupId, timeout: Duration) -> Option<Arc<RaftGroup>> {
-        if let Some(group) = self.get(id) {
+    /// difference. With `member`, an earlier or later replica on this node does not count.
+    pub async fn wait(
+        &self,
+        id: GroupId,
+        member: Option<MemberId>,
+        timeout: Duration,
+    ) -> Option<Arc<RaftGroup>> {
+        let is_meant =
+            |group: &Arc<RaftGroup>| member.is_none_or(|member| member == group.member());
+        if let Some(group) = self.get(id).filter(is_meant) {
             return Some(group);
         }
         let mut groups = self.0.subscribe();
-        let started = groups.wait_for(|groups| groups.contains_key(&id));
+        let started = groups.wait_for(|groups| groups.get(&id).is_some_and(is_meant));
         let groups = tokio::time::timeout(timeout, started).await.ok()?.ok()?;
         groups.get(&id).cloned()
     }

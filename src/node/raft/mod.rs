@@ -16,8 +16,8 @@ mod types;
 mod voters;
 
 pub use group::{
-    AppliedEntry, FIRST_COMMIT_TIMEOUT, GroupDeps, GroupEvents, GroupMembership, LogLoss,
-    RaftGroup, RecoveryState, ReplicaNodes, WriteError,
+    AppliedEntry, FIRST_COMMIT_TIMEOUT, GroupDeps, GroupEvents, GroupMembership, LogLoss, Members,
+    MembershipChange, RaftGroup, RecoveryState, ReplicaNodes, WriteError,
 };
 pub use groups::RaftGroups;
 pub use requests::handle_request;

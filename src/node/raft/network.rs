@@ -19,8 +19,9 @@ use tokio::sync::watch;
 
 use super::codec;
 use super::types::{LogId, RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
-use crate::model::{GroupId, NodeId};
+use crate::model::GroupId;
 use crate::node::link::{Channel, LinkError, Links, PeerMethod};
+use crate::node::metadata::MemberId;
 use crate::node::storage::GroupLog;
 
 /// Limit for the unanswered append requests of one group to one follower.
@@ -48,7 +49,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
         PeerNetwork {
             links: self.links.clone(),
             group: self.group,
-            target: NodeId(target),
+            target: MemberId(target),
             log_end: self.log_end.clone(),
             log: self.log.clone(),
         }
@@ -59,7 +60,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
 pub struct PeerNetwork {
     links: Links,
     group: GroupId,
-    target: NodeId,
+    target: MemberId,
     log_end: watch::Receiver<u64>,
     log: GroupLog,
 }
@@ -82,7 +83,14 @@ impl PeerNetwork {
     ) -> Response<T> {
         let response = self
             .links
-            .call(self.target, channel, method, self.group, payload, timeout)
+            .call(
+                self.target.node(),
+                channel,
+                method,
+                self.group,
+                payload,
+                timeout,
+            )
             .await
             .map_err(|error| rpc_error(&error))?;
         codec::decode(response).map_err(|error| RPCError::Network(NetworkError::new(&error)))
@@ -125,8 +133,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Response<AppendEntriesResponse<TypeConfig>> {
-        self.call(PeerMethod::Append, codec::encode_append(&request))
-            .await
+        self.call(
+            PeerMethod::Append,
+            codec::encode_append(self.target, &request),
+        )
+        .await
     }
 
     /// Sends the requests in order without waiting for responses, and returns the responses in
@@ -162,7 +173,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Response<VoteResponse<TypeConfig>> {
         request.leadership_transfer = true;
-        self.call(PeerMethod::Vote, codec::encode(&request)).await
+        self.call(PeerMethod::Vote, codec::encode_for(self.target, &request))
+            .await
     }
 
     async fn full_snapshot(
@@ -172,7 +184,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let payload = codec::encode_snapshot(&vote, &snapshot.meta, &snapshot.snapshot);
+        let payload =
+            codec::encode_snapshot(self.target, &vote, &snapshot.meta, &snapshot.snapshot);
         let (channel, method) = (Channel::Bulk, PeerMethod::Snapshot);
         let stalled = async {
             tokio::time::sleep(SNAPSHOT_TIMEOUT).await;
@@ -183,7 +196,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             response = self.call_on(channel, method, payload, Duration::MAX) => Ok(response?),
-            () = stalled => Err(rpc_error(&LinkError::Timeout(self.target)).into()),
+            () = stalled => Err(rpc_error(&LinkError::Timeout(self.target.node())).into()),
         }
     }
 
@@ -192,9 +205,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Response<TransferLeaderResponse<TypeConfig>> {
-        self.call(PeerMethod::Transfer, codec::encode(&request))
-            .await
-            .map(Ok)
+        self.call(
+            PeerMethod::Transfer,
+            codec::encode_for(self.target, &request),
+        )
+        .await
+        .map(Ok)
     }
 }
 

@@ -14,7 +14,7 @@ use super::groups::RaftGroups;
 use super::types::{self, Entry, EntryData, Snapshot, TypeConfig, Vote};
 use crate::model::GroupId;
 use crate::node::link::PeerMethod;
-use crate::node::storage::{CompactionPlan, SpaceLevel, decode_log_start};
+use crate::node::storage::{CompactionPlan, SpaceLevel, decode_clock, decode_log_start};
 
 /// How long a request waits for a group that this node is about to start.
 const GROUP_WAIT: Duration = Duration::from_millis(500);
@@ -23,10 +23,15 @@ pub async fn handle_request(
     groups: RaftGroups,
     method: PeerMethod,
     id: GroupId,
-    payload: Bytes,
+    mut payload: Bytes,
 ) -> Result<Bytes, String> {
-    let group = groups.wait(id, GROUP_WAIT).await;
-    let group = group.ok_or_else(|| format!("this node has no replica of {id}"))?;
+    let to = match method {
+        PeerMethod::Compacted | PeerMethod::ReadIndex => None,
+        _ => Some(codec::take_member(&mut payload).map_err(|error| error.to_string())?),
+    };
+    let group = groups.wait(id, to, GROUP_WAIT).await;
+    let group =
+        group.ok_or_else(|| format!("this node does not have the requested replica of {id}"))?;
     if method == PeerMethod::Snapshot {
         let response = install_snapshot(&group, payload).await;
         return response.map_err(|error| error.to_string());
@@ -92,14 +97,15 @@ async fn handle(
 }
 
 /// Rejects records if only the reserved disk space is left. The reserve is for votes, metadata, the
-/// first entry of a term, and new log starts and compaction plans, which free space.
+/// first entry of a term, clock entries, and new log starts and compaction plans, which free space.
 fn check_space(
     group: &RaftGroup,
     request: &AppendEntriesRequest<TypeConfig>,
 ) -> Result<(), String> {
     let is_record = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(EntryData { bytes }) => {
-            decode_log_start(bytes).is_none() && CompactionPlan::decode(bytes).is_none()
+            decode_log_start(bytes).or(decode_clock(bytes)).is_none()
+                && CompactionPlan::decode(bytes).is_none()
         }
         EntryPayload::Blank | EntryPayload::Membership(_) => false,
     };

@@ -55,10 +55,6 @@ impl Voters {
             .map(|voters| voters.len() / 2 + 1);
         majorities.min().unwrap_or(0)
     }
-
-    pub fn is_joint(&self) -> bool {
-        self.configurations.len() > 1
-    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! under the group's lock. So the records are written in the order of the changes. No call waits
 //! for the disk while it holds the lock, except that a truncation may read one index row.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
@@ -20,7 +21,8 @@ use super::tail::Tail;
 use super::view::LogView;
 use super::{
     GroupId, GroupLog, GroupState, LogEntry, LogKind, LogPosition, Lost, OnSynced, Payload,
-    SavedVote, SpaceLevel, Storage, StorageContext, damaged, decode_log_start, rejected,
+    SavedVote, SpaceLevel, Storage, StorageContext, damaged, decode_clock, decode_log_start,
+    rejected,
 };
 use crate::node::planted_bugs;
 
@@ -42,6 +44,8 @@ pub struct VisibleLog {
     /// Followers no longer need the entries before this offset, because they are compacted.
     pub released_before: i64,
     pub plan: CompactionPlan,
+    /// When retention first saw each segment without timestamps, by its end offset.
+    pub first_seen: BTreeMap<i64, i64>,
     /// When another replica last copied a part of the compacted segments.
     pub copied_at: Option<Instant>,
     /// Segments that were copied from the leader, for the next reset.
@@ -364,6 +368,7 @@ impl LogInner {
                 deleted_before: 0,
                 released_before: 0,
                 plan: CompactionPlan::default(),
+                first_seen: BTreeMap::new(),
                 copied_at: None,
                 staged: None,
                 generation: 0,
@@ -447,7 +452,7 @@ impl VisibleLog {
             Payload::Data(bytes) if self.view.kind == Some(LogKind::Opaque) => {
                 (EntryKind::Data, opaque(bytes))
             }
-            Payload::Data(bytes) if decode_log_start(&bytes).is_some() => {
+            Payload::Data(bytes) if decode_log_start(&bytes).or(decode_clock(&bytes)).is_some() => {
                 (EntryKind::LogStart, opaque(bytes))
             }
             Payload::Data(bytes) if CompactionPlan::decode(&bytes).is_some() => {

@@ -17,6 +17,7 @@
 
 mod batches;
 mod checkpoint;
+mod clock;
 mod compacted;
 mod disk;
 mod engine;
@@ -53,12 +54,14 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{GroupId, SyncMode};
+pub use clock::{decode_clock, encode_clock};
 pub use compacted::{CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog};
 use disk::Faults;
 pub use disk::SpaceLevel;
 use engine::{StorageContext, StorageThreads};
 use group::LogInner;
 pub use log_start::{decode_log_start, encode_log_start};
+pub use retention::RetentionLimits;
 pub use stats::{SYNC_BOUNDS_US, StorageStats};
 
 /// A position in a group's log. A term has only one leader, so the position identifies an entry.

@@ -32,7 +32,7 @@ pub enum EntryKind {
     Data,
     /// A Raft membership. It is stored in the checkpoint, so that segments contain only data.
     Membership,
-    /// A new log start. It is stored in the segment, and reads of batches leave it out.
+    /// A new log start, or a clock entry. It is stored in the segment, and reads of batches leave it out.
     LogStart,
     /// Ends its segment, and says how far compaction goes. Stored like [`EntryKind::LogStart`].
     Seal,

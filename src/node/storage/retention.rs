@@ -2,25 +2,35 @@
 
 use std::io;
 
+use super::group::VisibleLog;
 use super::record::LogChange;
 use super::view::{LogView, Segment};
 use super::{GroupLog, LogPosition};
 
-/// A negative limit does not apply. A segment without timestamps never expires.
-struct RetentionLimits {
-    now_ms: i64,
-    retention_ms: i64,
-    retention_bytes: i64,
+/// A negative limit does not apply.
+#[derive(Debug, Clone, Copy)]
+pub struct RetentionLimits {
+    pub now_ms: i64,
+    pub retention_ms: i64,
+    pub retention_bytes: i64,
 }
 
 impl RetentionLimits {
     /// Whether a segment is too old, or not needed to keep `retention_bytes`. `later` is the size of
     /// all later segments.
-    fn exceeded_by(&self, segment: &Segment, later: u64) -> bool {
-        let expires = segment.max_timestamp.saturating_add(self.retention_ms);
-        let is_expired =
-            self.retention_ms >= 0 && segment.max_timestamp >= 0 && expires < self.now_ms;
-        is_expired || u64::try_from(self.retention_bytes).is_ok_and(|limit| later >= limit)
+    fn exceeded_by(&self, log: &VisibleLog, segment: &Segment, later: u64) -> bool {
+        self.is_expired(log, segment)
+            || u64::try_from(self.retention_bytes).is_ok_and(|limit| later >= limit)
+    }
+
+    fn is_expired(&self, log: &VisibleLog, segment: &Segment) -> bool {
+        let newest = match segment.max_timestamp {
+            _ if segment.base_offset == segment.end_offset => Some(i64::MIN),
+            ..0 => log.first_seen.get(&segment.end_offset).copied(),
+            timestamp => Some(timestamp),
+        };
+        let is_old = |newest: i64| newest.saturating_add(self.retention_ms) < self.now_ms;
+        self.retention_ms >= 0 && newest.is_some_and(is_old)
     }
 }
 
@@ -40,28 +50,49 @@ fn uncompacted(view: &LogView) -> impl Iterator<Item = &Segment> {
 }
 
 impl GroupLog {
+    /// Notes the time for segments without timestamps. Their age counts from the first call that sees them as
+    /// they are, where Kafka uses the time of the file.
+    pub fn date_segments(&self, now_ms: i64) {
+        let visible = &mut *self.inner.lock();
+        let segments = visible.view.compacted.iter().chain(kept(&visible.view));
+        let ends = segments
+            .filter(|segment| segment.max_timestamp < 0)
+            .map(|segment| segment.end_offset);
+        let seen = |end| (end, visible.first_seen.get(&end).copied().unwrap_or(now_ms));
+        visible.first_seen = ends.map(seen).collect();
+    }
+
+    /// The log end, if the log has records and all are too old. A purge would leave the last segment, because
+    /// it is not sealed.
+    pub fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
+        let visible = self.inner.lock();
+        let mut end = visible.log_start();
+        for segment in visible
+            .view
+            .compacted
+            .iter()
+            .chain(uncompacted(&visible.view))
+        {
+            if segment.end_offset > end && !limits.is_expired(&visible, segment) {
+                return None;
+            }
+            end = end.max(segment.end_offset);
+        }
+        (end > visible.log_start()).then_some(end)
+    }
+
     /// The position up to which the log may be purged: the end of the newest sealed segment that
     /// exceeds a limit, or that neither clients nor followers need any more, is committed, and has a
     /// snapshot at its end. `None` if there is none.
-    pub fn retention_point(
-        &self,
-        now_ms: i64,
-        retention_ms: i64,
-        retention_bytes: i64,
-        committed: u64,
-    ) -> Option<LogPosition> {
-        let limits = RetentionLimits {
-            now_ms,
-            retention_ms,
-            retention_bytes,
-        };
+    pub fn retention_point(&self, limits: RetentionLimits, committed: u64) -> Option<LogPosition> {
         let visible = self.inner.lock();
         let view = &visible.view;
         let unneeded_before = visible.deleted_before.max(visible.released_before);
         let mut later = bytes(uncompacted(view));
         // Older records are removed first, and compacted records are older.
         let last_compacted = view.compacted.last();
-        let has_limits = last_compacted.is_none_or(|last| limits.exceeded_by(last, later));
+        let has_limits =
+            last_compacted.is_none_or(|last| limits.exceeded_by(&visible, last, later));
         let mut seals = Vec::new();
         for segment in kept(view) {
             if segment.end_offset > view.compacted_end() {
@@ -70,7 +101,8 @@ impl GroupLog {
             let is_sealed =
                 view.ends_sealed_segment(segment.last.index, self.storage.shared().segment_bytes);
             let is_unneeded = unneeded_before > 0 && segment.end_offset <= unneeded_before;
-            let exceeds = is_unneeded || (has_limits && limits.exceeded_by(segment, later));
+            let exceeds =
+                is_unneeded || (has_limits && limits.exceeded_by(&visible, segment, later));
             if !exceeds || !is_sealed || segment.last.index > committed {
                 break;
             }
@@ -82,23 +114,13 @@ impl GroupLog {
     }
 
     /// Removes the compacted segments that exceed a limit, or whose records clients have deleted.
-    pub fn expire_compacted(
-        &self,
-        now_ms: i64,
-        retention_ms: i64,
-        retention_bytes: i64,
-    ) -> io::Result<()> {
-        let limits = RetentionLimits {
-            now_ms,
-            retention_ms,
-            retention_bytes,
-        };
+    pub fn expire_compacted(&self, limits: RetentionLimits) -> io::Result<()> {
         let visible = self.lock()?;
         let (view, deleted_before) = (&visible.view, visible.deleted_before);
         let mut later = bytes(view.compacted.iter()) + bytes(uncompacted(view));
         let exceeds = |segment: &&Segment| {
             later -= segment.bytes;
-            segment.end_offset <= deleted_before || limits.exceeded_by(segment, later)
+            segment.end_offset <= deleted_before || limits.exceeded_by(&visible, segment, later)
         };
         let last = view.compacted.iter().take_while(exceeds).last();
         let log_start = last.map(|last| last.end_offset);

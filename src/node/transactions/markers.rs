@@ -18,9 +18,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::limits;
 use super::remote::call_broker;
 use super::table::{PendingMarkers, TransactionTable};
-use crate::model::NodeId;
+use crate::model::{GroupId, NodeId};
 use crate::node::cluster::Cluster;
 use crate::node::coordinator::{self, LocalCoordinator};
+use crate::node::metadata::MetadataImage;
 use crate::protocol::records::{Marker, TransactionResult};
 
 /// The version of WriteTxnMarkers between nodes.
@@ -66,11 +67,11 @@ async fn write_markers(cluster: &Cluster, pending: &mut PendingMarkers) {
     let mut is_deleted = false;
     for (topic, index) in &pending.partitions {
         let image = cluster.image();
-        let Some(found) = image.topic(topic) else {
+        let Some(group) = group_of(&image, topic, *index) else {
             is_deleted = true;
             continue;
         };
-        let leadership = cluster.leadership(found.group(index.cast_unsigned()));
+        let leadership = cluster.leadership(group);
         if let Some(leader) = leadership.leader {
             let partitions = by_leader.entry(leader).or_default();
             partitions.insert((topic.clone(), *index));
@@ -87,8 +88,14 @@ async fn write_markers(cluster: &Cluster, pending: &mut PendingMarkers) {
         let image = cluster.image();
         pending
             .partitions
-            .retain(|(topic, _)| image.topic(topic).is_some());
+            .retain(|(topic, index)| group_of(&image, topic, *index).is_some());
     }
+}
+
+/// `None` if the topic was deleted, also if it was created again with fewer partitions.
+fn group_of(image: &MetadataImage, topic: &str, index: i32) -> Option<GroupId> {
+    let (topic, index) = (image.topic(topic)?, u32::try_from(index).ok()?);
+    ((index as usize) < topic.partitions.len()).then(|| topic.group(index))
 }
 
 /// Writes the marker to partitions that one node leads. Returns those that have it now.

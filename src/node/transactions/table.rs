@@ -211,7 +211,7 @@ impl TransactionTable {
         };
         if transaction.stored.state == TransactionState::Ongoing {
             tracing::info!(id, "aborting a transaction that has timed out");
-            let change = transaction.fence(effects.now.wall_ms);
+            let change = transaction.abort(effects.now.wall_ms);
             return self.store(id, change, None, effects);
         }
         let tombstone = LogRecord {

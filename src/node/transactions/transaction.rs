@@ -197,16 +197,22 @@ impl Transaction {
         })
     }
 
-    /// Aborts the open transaction, and fences its producer with a higher epoch. The client has to
-    /// repeat its request, because the markers have to be written first.
-    pub fn fence(&self, now_ms: i64) -> Change {
+    /// Aborts the open transaction as if its producer had asked for it. After a timeout there is no newer
+    /// producer, so this one may abort too, and continue with the next epoch (KIP-890).
+    pub fn abort(&self, now_ms: i64) -> Change {
         let ending = Ending {
             producer: self.producer(),
             result: TransactionResult::Abort,
             protocol: ProtocolVersion::NewEpochs,
             new_id: NO_PRODUCER_ID,
         };
-        let mut change = self.prepare(&ending, now_ms);
+        self.prepare(&ending, now_ms)
+    }
+
+    /// Aborts the open transaction, and fences its producer with a higher epoch. The client has to
+    /// repeat its request, because the markers have to be written first.
+    fn fence(&self, now_ms: i64) -> Change {
+        let mut change = self.abort(now_ms);
         // The next epoch would be that of the producer's own EndTxn. If the producer sent one, it
         // would look like a repetition and succeed. So the new epoch is one higher.
         change.value.epoch = change.value.epoch.saturating_add(1);

@@ -39,5 +39,5 @@ pub use control::{Marker, TransactionResult};
 pub use error::RecordError;
 pub use filter::{KeyedRecord, emptied, filter};
 pub use header::{BatchHeader, Compression, HEADER_LEN, TimestampType};
-pub use patch::{fix_max_timestamp, patch, recompress, seal, set_append_time};
+pub use patch::{patch, recompress, seal, set_append_time, set_max_timestamp};
 pub use read::{Header, Record, Records, RecordsSummary, inspect, records};

@@ -11,7 +11,7 @@ use super::header::{
     APPEND_TIME_BIT, ATTRIBUTES_AT, CODEC_MASK, CRC_AT, CRC_FROM, HEADER_LEN, LEADER_EPOCH_AT,
     LENGTH_END, MAX_TIMESTAMP_AT,
 };
-use super::{BatchHeader, Compression, RecordError, inspect};
+use super::{BatchHeader, Compression, RecordError};
 
 /// Writes the base offset and the leader epoch, which the checksum does not cover.
 ///
@@ -55,20 +55,8 @@ pub fn recompress(batch: &[u8], codec: Compression) -> Result<Bytes, RecordError
     Ok(copy.freeze())
 }
 
-/// Sets the max timestamp to that of the records, because some clients do not set it. Updates the
-/// checksum if needed. Returns the max timestamp in ms.
-///
-/// The batch must be complete; its records are read.
-pub fn fix_max_timestamp(batch: &mut [u8]) -> Result<i64, RecordError> {
-    let claimed = BatchHeader::parse(batch)?.max_timestamp;
-    let truth = inspect(batch)?.max_timestamp;
-    if claimed != truth {
-        set_max_timestamp(batch, truth);
-    }
-    Ok(truth)
-}
-
-fn set_max_timestamp(batch: &mut [u8], timestamp: i64) {
+/// Sets the max timestamp of a complete batch, in ms, and updates the checksum.
+pub fn set_max_timestamp(batch: &mut [u8], timestamp: i64) {
     batch[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&timestamp.to_be_bytes());
     seal(batch);
 }

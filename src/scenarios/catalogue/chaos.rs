@@ -1,10 +1,14 @@
 //! `chaos`: overlapping faults in rounds, under load, all drawn from the seed.
 //!
 //! A round has kills, pauses, one-way cuts and slow links. At its start one node may lose its disk
-//! or have it damaged, and at its end a topic may be deleted and created again. Within a round only
-//! safety is checked, because too few complete nodes may be left to make progress. After each round
+//! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile replicas move to
+//! other nodes, also those of `__consumer_offsets`. They are back before the next round.
+//!
+//! Within a round only safety is checked, because too few complete nodes may be left to make progress. After each round
 //! all replicas must become complete, and writes must be acked, before the next round may damage
 //! another disk.
+
+mod moves;
 
 use std::fmt;
 use std::time::Duration;
@@ -13,7 +17,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
-use super::PARTITIONS;
+use super::{PARTITIONS, SLOW_BY};
 use crate::model::NodeId;
 use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{FaultId, FaultKind, Phase};
@@ -27,12 +31,11 @@ const SIZE: usize = 2048;
 const OVERLAPPING_FAULTS: &str =
     "the faults of a round overlap, and may leave no majority with complete logs";
 
-/// Delay on a slow link.
-const SLOW_BY: Duration = Duration::from_millis(200);
-
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(SIZE);
+    run.moves_replicas = true;
     let orders = run.topic("orders", PARTITIONS, &[]).await?;
+    run.moves_replicas = false;
     run.load(&orders, LoadProfile::ReducedLoad).await?;
     let mut short_lived = run.topic("short-lived", 1, &[]).await?;
     run.load(&short_lived, LoadProfile::ReducedLoad).await?;
@@ -40,13 +43,27 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 
     let (nodes, began) = (run.nodes(), run.now());
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
+    let home = run
+        .placements(&[&orders.name, "__consumer_offsets"])
+        .await?;
     while run.now().since(began) < run.plan.lasting {
         let round = ChaosRound::draw(&mut rng, &nodes);
+        let moves = moves::draw(&mut rng, &nodes, &home);
         run.phase(Phase::During, false);
         let overlapping = run.except_gaps(OVERLAPPING_FAULTS);
-        inject_and_revert(run, &round).await?;
+        // First, because the disk of a partition's only replica must not be lost.
+        if let Some((node, act)) = round.disk {
+            break_disk(run, node, act).await?;
+        }
+        let mover = run.mover();
+        let (injected, ()) = tokio::join!(
+            inject_and_revert(run, &round),
+            moves::request(&mover, &moves)
+        );
+        injected?;
         drop(overlapping);
         run.phase(Phase::During, true);
+        run.move_replicas(nodes[0], &home).await?;
         run.all_complete().await?;
         if let Some(node) = round.deletes_without {
             short_lived = run.create_again(&short_lived, node).await?;
@@ -61,9 +78,6 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 /// Runs a round until its last fault has ended.
 async fn inject_and_revert(run: &mut ScenarioRun, round: &ChaosRound) -> Result<(), ScenarioError> {
     let began = run.now();
-    if let Some((node, act)) = round.disk {
-        break_disk(run, node, act).await?;
-    }
     let mut waiting = round.acts.iter().copied().peekable();
     let mut at_work: Vec<(Duration, FaultId)> = Vec::new();
     loop {

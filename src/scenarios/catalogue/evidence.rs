@@ -41,6 +41,7 @@ impl Scenario {
             | Self::PauseLeader
             | Self::DiskFull => MinimumEvidence::faults(1).with_leader_change(),
             Self::SearchAfterFailover => MinimumEvidence::faults(2).with_leader_change(),
+            Self::Reassignment => MinimumEvidence::faults(3).with_leader_change(),
             Self::DiskLoss => MinimumEvidence::faults(4),
             // Each damaged node is also stopped or killed, which counts as a fault.
             Self::DiskDamage => MinimumEvidence::faults(2 * FileClass::ALL.len() as u32),

@@ -17,6 +17,7 @@ mod node_failure_recovery;
 mod pause_leader;
 mod power_loss;
 mod quorum_loss;
+mod reassignment;
 mod retention;
 mod rolling_restart;
 mod search_after_failover;
@@ -24,6 +25,7 @@ mod topic_replication;
 mod transactions;
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use super::error::ScenarioError;
 use super::history::FaultKind;
@@ -35,6 +37,8 @@ pub use evidence::complete_older_header;
 
 /// Partitions of a topic that gets load.
 const PARTITIONS: u32 = 3;
+/// Delay on a slow link.
+const SLOW_BY: Duration = Duration::from_millis(200);
 /// The smallest allowed segment size, so that each partition seals several segments in a run.
 pub const SMALL_SEGMENTS: (&str, &str) = ("log.segment.bytes", "1048576");
 
@@ -57,6 +61,7 @@ pub enum Scenario {
     PowerLoss,
     DiskFull,
     Retention,
+    Reassignment,
     Chaos,
 }
 
@@ -85,7 +90,7 @@ impl FromStr for Scenario {
 
 impl Scenario {
     /// The scenarios that `scenario all` runs come first, then those that `--extended` adds.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::CleanStartup,
         Self::TopicReplication,
         Self::NodeFailureRecovery,
@@ -103,6 +108,7 @@ impl Scenario {
         Self::PowerLoss,
         Self::DiskFull,
         Self::Retention,
+        Self::Reassignment,
         Self::Chaos,
     ];
 
@@ -132,6 +138,7 @@ impl Scenario {
             Self::PowerLoss => "power-loss",
             Self::DiskFull => "disk-full",
             Self::Retention => "retention",
+            Self::Reassignment => "reassignment",
             Self::Chaos => "chaos",
         }
     }
@@ -156,7 +163,8 @@ impl Scenario {
             Self::PowerLoss => "kill all and drop unsynced writes; no acked record is lost",
             Self::DiskFull => "fill the leader's disk; the others serve, it catches up",
             Self::Retention => "old segments expire while a follower restarts; no others do",
-            Self::Chaos => "random faults, lost disks and deleted topics, from a seed",
+            Self::Reassignment => "move replicas away and back, with a kill and a cancellation",
+            Self::Chaos => "random faults, lost disks, moves and deleted topics, from a seed",
         }
     }
 
@@ -173,9 +181,8 @@ impl Scenario {
     /// Settings for a new cluster. Settings of the user take precedence.
     pub fn settings(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            Self::Transactions | Self::DiskDamage | Self::Retention | Self::Chaos => {
-                &[SMALL_SEGMENTS]
-            }
+            Self::Retention => &[SMALL_SEGMENTS, ("log.retention.check.interval.ms", "5000")],
+            Self::Transactions | Self::DiskDamage | Self::Chaos => &[SMALL_SEGMENTS],
             _ => &[],
         }
     }
@@ -206,6 +213,7 @@ impl Scenario {
             }
             _ if plan.engine.is_own() => None,
             Self::NetworkPartition => plan.engine.why_no_relays(),
+            Self::Reassignment => Some("it depends on the Raft groups of engine chronik"),
             Self::SearchAfterFailover => Some("it needs the search of engine chronik"),
             Self::DiskLoss
             | Self::DiskDamage
@@ -258,6 +266,7 @@ impl Scenario {
             Self::PowerLoss => power_loss::execute(run).await,
             Self::DiskFull => disk_full::execute(run).await,
             Self::Retention => retention::execute(run).await,
+            Self::Reassignment => reassignment::execute(run).await,
             Self::Chaos => chaos::execute(run).await,
         }
     }

@@ -152,6 +152,9 @@ pub struct Topic {
     pub name: String,
     /// The replicas of each partition.
     pub partitions: Vec<Vec<NodeId>>,
+    /// Whether the scenario moves the replicas to some of these nodes, and back before its end.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub moves: bool,
 }
 
 /// The deletion of a topic. The final checks do not expect the topic on any node.

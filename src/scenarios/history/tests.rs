@@ -86,6 +86,7 @@ fn data() -> Vec<Event> {
             at: Micros(0),
             name: String::from("orders"),
             partitions: vec![vec![NodeId(1), NodeId(2)]],
+            moves: false,
         }),
         attempt(ProduceOutcome::Ok { base: 0 }),
         attempt(ProduceOutcome::Failed { code: 29 }),

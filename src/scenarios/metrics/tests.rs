@@ -40,6 +40,7 @@ impl TestHistory {
             at: Micros(0),
             name: String::from("orders"),
             partitions: vec![nodes],
+            moves: false,
         });
         Self(History::new(header), 0).with(topic)
     }

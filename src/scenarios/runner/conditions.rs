@@ -244,7 +244,7 @@ impl ScenarioRun {
     }
 }
 
-async fn node_status(node: NodeId, addr: SocketAddr) -> Result<NodeStatus, String> {
+pub async fn node_status(node: NodeId, addr: SocketAddr) -> Result<NodeStatus, String> {
     let answer = http::get(addr, "/status", ANSWER_WITHIN).await;
     let (_, body) = answer.map_err(|error| format!("{node}: {error}"))?;
     serde_json::from_slice(&body).map_err(|error| format!("{node}: {error}"))

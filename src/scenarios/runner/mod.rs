@@ -18,6 +18,7 @@ mod delays;
 mod expectations;
 mod final_checks;
 mod load;
+mod moves;
 mod scenario_run;
 mod target;
 mod topics;
@@ -48,6 +49,7 @@ use expectations::missed_deadline;
 use target::TargetCluster;
 
 pub use expectations::IN_FLIGHT;
+pub use moves::{Mover, Placement};
 pub use scenario_run::ScenarioRun;
 pub use target::Target;
 

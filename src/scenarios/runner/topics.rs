@@ -27,6 +27,7 @@ impl ScenarioRun {
             at: self.now(),
             name: name.clone(),
             partitions: replicas.map(|it| it.replicas.clone()).collect(),
+            moves: self.moves_replicas,
         }));
         let topic = LoadTopic {
             number: self.topics.len() as u32,

@@ -26,6 +26,7 @@ pub fn partition(topic: &str, index: u32, leader: u64, high: i64) -> PartitionSt
         log_start: 0,
         log_end: high,
         high_watermark: high,
+        voters: Vec::new(),
     }
 }
 

@@ -83,24 +83,18 @@ impl Checks<'_> {
             let message = format!("topic {:?} has no partition {index}", topic.name);
             ApiError::new(ResponseError::UnknownTopicOrPartition, message)
         })?;
-        let replicas = match &requested.replicas {
-            Some(ids) => check_replicas(self.spec, index, ids)?,
-            None if current.reassignment.is_active() => current.original_replicas(),
-            None => {
-                let message = format!("no replica of partition {index} is moving");
-                let code = ResponseError::NoReassignmentInProgress;
-                return Err(ApiError::new(code, message));
-            }
-        };
-        let factor = current.original_replicas().len();
-        if self.keeps_factor && replicas.len() != factor {
+        let replicas = requested.replicas.as_ref();
+        let replicas = replicas
+            .map(|ids| check_replicas(self.spec, index, ids))
+            .transpose()?;
+        let factor = current.original().replicas.len();
+        if self.keeps_factor && replicas.as_ref().is_some_and(|new| new.len() != factor) {
             let message = format!("partition {index} has {factor} replicas, which may not change");
             let code = ResponseError::InvalidReplicationFactor;
             return Err(ApiError::new(code, message));
         }
         Ok(NewReplicas {
-            topic: topic.clone(),
-            partition,
+            partition: topic.group(partition),
             replicas,
         })
     }
@@ -118,13 +112,10 @@ fn respond(index: i32, result: Result<(), ApiError>) -> ReassignablePartitionRes
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use kafka_protocol::messages::{ApiKey, BrokerId, ResponseKind, TopicName};
 
     use super::super::fixture::{Fixture, encodes_at_all_versions};
     use super::*;
-    use crate::model::NodeId;
 
     fn partition(index: i32, replicas: Option<&[i32]>) -> ReassignablePartition {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
@@ -143,7 +134,12 @@ mod tests {
         let topic = ReassignableTopic::default().with_name(TopicName(text("a")));
         let planned = checks.plan(&topic, &partition(index, replicas));
         let planned = planned.map_err(|error| error.code.code())?;
-        Ok(planned.replicas.into_iter().map(|node| node.0).collect())
+        Ok(planned
+            .replicas
+            .into_iter()
+            .flatten()
+            .map(|node| node.0)
+            .collect())
     }
 
     #[test]
@@ -170,16 +166,5 @@ mod tests {
             assert_eq!(plan(&fixture, 0, Some(invalid)), Err(39), "{invalid:?}");
         }
         assert_eq!(plan(&fixture, 0, Some(&[1, 2])), Err(38));
-    }
-
-    #[test]
-    fn only_a_move_in_progress_can_be_cancelled() {
-        let mut fixture = Fixture::new();
-        fixture.topic("a", 1);
-        assert_eq!(plan(&fixture, 0, None), Err(85));
-        let topic = Arc::make_mut(fixture.image.topics.get_mut("a").unwrap());
-        topic.partitions[0].replicas = vec![NodeId(1), NodeId(2)];
-        topic.partitions[0].reassign(vec![NodeId(3), NodeId(2)], None, 9);
-        assert_eq!(plan(&fixture, 0, None), Ok(vec![2, 1]));
     }
 }

@@ -103,7 +103,7 @@ fn partitions(
 ) -> Vec<DescribeTopicPartitionsResponsePartition> {
     let wanted = (0..).zip(&topic.partitions).skip(from).take(limit);
     let described = wanted.map(|(index, partition)| {
-        let leader = view.leader(topic.group(index));
+        let leader = view.leader(topic, index);
         let replicas = partition.replicas.iter().copied();
         let offline = replicas.clone().filter(|node| !view.is_live(*node));
         // Kafka reports no error for a partition without a leader, unlike in Metadata responses.

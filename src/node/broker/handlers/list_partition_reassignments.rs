@@ -68,6 +68,7 @@ mod tests {
 
     use super::super::fixture::{Fixture, encodes_at_all_versions};
     use super::*;
+    use crate::node::metadata::Assignment;
 
     /// Partition 1 of topic "a" moves from nodes 1 and 2 to nodes 3 and 2.
     fn moving() -> Fixture {
@@ -75,7 +76,13 @@ mod tests {
         fixture.topic("a", 2);
         let topic = Arc::make_mut(fixture.image.topics.get_mut("a").unwrap());
         topic.partitions[1].replicas = vec![NodeId(1), NodeId(2)];
-        topic.partitions[1].reassign(vec![NodeId(3), NodeId(2)], None, 9);
+        topic.partitions[1].move_to(
+            Assignment {
+                replicas: vec![NodeId(3), NodeId(2)],
+                extra_voter: None,
+            },
+            9,
+        );
         fixture
     }
 

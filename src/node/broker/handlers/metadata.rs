@@ -234,7 +234,7 @@ impl TopicResponseBuilder<'_> {
         index: u32,
         partition: &PartitionImage,
     ) -> MetadataResponsePartition {
-        let leader = self.view.leader(topic.group(index));
+        let leader = self.view.leader(topic, index);
         let replicas = planted_bugs::reported_replicas(self.view.spec, &partition.replicas);
         let replicas = replicas.iter().copied();
         let offline = replicas.clone().filter(|node| !self.view.is_live(*node));

@@ -8,7 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::model::{GroupId, NodeId, NodeSpec};
 use crate::node::cluster::{Cluster, Leadership};
-use crate::node::metadata::MetadataImage;
+use crate::node::metadata::{MetadataImage, TopicImage};
 
 /// The advertised address, whichever loopback address the client has used.
 const HOST: &str = "127.0.0.1";
@@ -90,8 +90,12 @@ impl<'a> ClusterView<'a> {
         self.live.contains(&node)
     }
 
-    pub fn leader(&self, group: GroupId) -> LeaderView {
-        let leadership = (self.leadership)(group);
+    pub fn leader(&self, topic: &TopicImage, index: u32) -> LeaderView {
+        let mut leadership = (self.leadership)(topic.group(index));
+        // During a move, the leader's metadata may be older or newer than this node's.
+        leadership
+            .isr
+            .retain(|node| topic.partitions[index as usize].replicas.contains(node));
         let leader = leadership.leader.filter(|node| self.is_live(*node));
         LeaderView {
             leader: leader.map_or(NO_BROKER, broker_id),

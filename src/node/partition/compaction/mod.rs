@@ -76,14 +76,14 @@ impl Compaction {
             return;
         }
         if pass::is_due(self.group.log()) {
-            return self.start_pass();
+            return self.start_pass(configs.segment_bytes());
         }
         let Some(term) = term else {
             (self.unsealed, self.dirty) = (None, None);
             return;
         };
         if let Some(plan) = self.next_plan(configs, stable) {
-            self.propose(plan, term);
+            self.group.propose_in_task(plan.encode(), term);
         }
     }
 
@@ -98,13 +98,13 @@ impl Compaction {
         false
     }
 
-    fn start_pass(&mut self) {
+    fn start_pass(&mut self, segment_bytes: u64) {
         let is_paused = self.retry_at.is_some_and(|at| Instant::now() < at);
         if is_paused || self.group.log().is_being_copied() {
             return;
         }
         let log = self.group.log().clone();
-        let job = CompactionJob::new(log, Arc::clone(&self.producers));
+        let job = CompactionJob::new(log, Arc::clone(&self.producers), segment_bytes);
         self.running = self.thread.start_job(job);
     }
 
@@ -157,19 +157,6 @@ impl Compaction {
         };
         let is_full = found.unsealed.is_some_and(is_large);
         (is_full || (unsealed.is_some() && unsealed_for >= max_age)).then_some(plan)
-    }
-
-    fn propose(&self, plan: CompactionPlan, term: u64) {
-        let group = Arc::clone(&self.group);
-        self.group.spawn(async move {
-            let Some(_guard) = group.begin_call().await else {
-                return;
-            };
-            // If leadership was lost, the next leader makes its own plan.
-            if let Ok(commit) = group.propose(plan.encode(), term).await {
-                drop(commit.await);
-            }
-        });
     }
 }
 

@@ -35,14 +35,14 @@ fn progress(log: &GroupLog) -> (i64, i64) {
     (upto.max(log.log_start()), tombstones_upto)
 }
 
-pub fn run(log: &GroupLog, producers: &SharedProducers) -> io::Result<()> {
+pub fn run(log: &GroupLog, producers: &SharedProducers, segment_bytes: u64) -> io::Result<()> {
     while is_due(log) {
-        run_round(log, producers)?;
+        run_round(log, producers, segment_bytes)?;
     }
     Ok(())
 }
 
-fn run_round(log: &GroupLog, producers: &SharedProducers) -> io::Result<()> {
+fn run_round(log: &GroupLog, producers: &SharedProducers, segment_bytes: u64) -> io::Result<()> {
     let plan = log.compaction_plan();
     let (compacted_upto, _) = progress(log);
     let dirty = compacted_upto..plan.upto.max(compacted_upto);
@@ -63,7 +63,7 @@ fn run_round(log: &GroupLog, producers: &SharedProducers) -> io::Result<()> {
         with_records: HashSet::new(),
     };
     let from = log.log_start();
-    let mut writer = CompactedWriter::new(log, from);
+    let mut writer = CompactedWriter::new(log, from, segment_bytes);
     each_batch(log, from..upto, |header, batch| {
         let end = header.last_offset() + 1;
         let mut kept = filter.filter(header, batch);

@@ -103,7 +103,7 @@ impl Replica {
     /// Seals the segment, and compacts the log up to its end.
     fn compact(&mut self, delete_retention_ms: i64) {
         self.plan(delete_retention_ms);
-        pass::run(&self.log, &self.producers).unwrap();
+        pass::run(&self.log, &self.producers, u64::MAX).unwrap();
         assert!(!pass::is_due(&self.log));
     }
 
@@ -272,7 +272,7 @@ fn replicas_keep_the_same_records_whichever_passes_they_run() {
                 if plan {
                     replica.plan(0);
                     if n < 2 || is_last {
-                        pass::run(&replica.log, &replica.producers).unwrap();
+                        pass::run(&replica.log, &replica.producers, u64::MAX).unwrap();
                     }
                 } else if producer > 0 {
                     let transactional = BatchBuilder::new().producer(producer, 0, -1);

@@ -18,6 +18,7 @@ pub struct CompactionThread(SyncSender<CompactionJob>);
 pub struct CompactionJob {
     log: GroupLog,
     producers: SharedProducers,
+    segment_bytes: u64,
     state: Arc<JobState>,
 }
 
@@ -32,10 +33,11 @@ impl JobState {
 }
 
 impl CompactionJob {
-    pub fn new(log: GroupLog, producers: SharedProducers) -> Self {
+    pub fn new(log: GroupLog, producers: SharedProducers, segment_bytes: u64) -> Self {
         Self {
             log,
             producers,
+            segment_bytes,
             state: Arc::default(),
         }
     }
@@ -70,7 +72,7 @@ impl CompactionThread {
 fn run(jobs: &Receiver<CompactionJob>) {
     lower_priority();
     while let Ok(job) = jobs.recv() {
-        let result = pass::run(&job.log, &job.producers);
+        let result = pass::run(&job.log, &job.producers, job.segment_bytes);
         if let Err(error) = &result {
             tracing::warn!(group = %job.log.id(), %error, "cannot compact a partition; will retry");
         }

@@ -131,14 +131,14 @@ const DAY: i64 = PRODUCER_ID_EXPIRATION.as_millis() as i64;
 #[test]
 fn a_producer_expires_a_day_after_its_last_batch() {
     let mut producers = ProducerTable::default();
-    producers.advance_time(DAY);
     producers.note(&key(0, 4), 100);
-    producers.advance_time(2 * DAY);
+    producers.set_time(DAY);
+    producers.set_time(2 * DAY);
     assert_eq!(
         check(&producers, &key(0, 4)),
         Ok(SequenceCheck::Duplicate(100))
     );
-    producers.advance_time(2 * DAY + EXPIRE_EVERY_MS);
+    producers.set_time(2 * DAY + EXPIRE_EVERY_MS);
     assert!(producers.by_id.is_empty());
     // The expired producer continues with its next sequence. A producer that is new must start
     // at 0.
@@ -152,47 +152,58 @@ fn a_producer_expires_a_day_after_its_last_batch() {
 }
 
 #[test]
-fn old_timestamps_expire_no_active_producer() {
-    let mut producers = ProducerTable::default();
-    producers.advance_time(9 * DAY);
-    for hour in 0..48 {
-        // Copied records with old timestamps arrive between current ones.
-        producers.advance_time(hour);
-        producers.note(&key(hour as i32, hour as i32), hour);
-        producers.advance_time(9 * DAY + hour * EXPIRE_EVERY_MS);
-    }
+fn a_batch_after_a_long_stop_of_the_cluster_keeps_its_producer() {
+    let mut producers = noted(&[(0, 4)]);
+    producers.set_time(DAY);
+    producers.note(&key(5, 9), 105);
+    producers.set_time(9 * DAY);
     assert_eq!(
-        check(&producers, &key(47, 47)),
-        Ok(SequenceCheck::Duplicate(47))
+        check(&producers, &key(5, 9)),
+        Ok(SequenceCheck::Duplicate(105))
     );
 }
 
 #[test]
-fn a_table_of_an_older_version_gets_the_time_of_the_next_batch() {
+fn a_clock_entry_is_needed_at_most_once_an_hour_and_only_if_it_changes_a_producer() {
+    assert!(!ProducerTable::default().needs_time(DAY));
+    let mut producers = noted(&[(0, 4)]);
+    assert!(producers.needs_time(DAY));
+    producers.set_time(DAY);
+    assert!(!producers.needs_time(2 * DAY) && producers.needs_time(2 * DAY + 1));
+    producers.note(&key(5, 9), 105);
+    assert!(!producers.needs_time(DAY + 1) && producers.needs_time(DAY + EXPIRE_EVERY_MS));
+}
+
+#[test]
+fn a_table_of_an_older_version_gets_the_time_of_the_next_clock_entry() {
     let mut out = BytesMut::new();
     // Three times and offsets, and 32 bytes for transactions.
     let added = size_of::<i64>() * 3 + 32;
     noted(&[(0, 4)]).encode(&mut out);
     out.truncate(out.len() - added);
     let mut producers = ProducerTable::decode(&mut out.freeze()).unwrap();
-    producers.advance_time(9 * DAY);
-    producers.advance_time(10 * DAY);
+    producers.set_time(9 * DAY);
+    producers.set_time(10 * DAY);
     assert_eq!(
         check(&producers, &key(0, 4)),
         Ok(SequenceCheck::Duplicate(100))
     );
-    producers.advance_time(11 * DAY);
+    producers.set_time(11 * DAY);
     assert!(producers.by_id.is_empty());
 }
 
 #[test]
 fn the_table_survives_its_bytes() {
     let mut producers = noted(&[(0, 4), (5, 9)]);
-    producers.advance_time(DAY);
+    producers.set_time(DAY);
     producers.note(&key(10, 10), 110);
     let mut out = BytesMut::new();
+    producers.set_time(DAY + 1);
     producers.encode(&mut out);
+    producers.encode_idle_times(&mut out);
     let mut bytes = out.freeze();
-    assert_eq!(ProducerTable::decode(&mut bytes).unwrap(), producers);
+    let mut decoded = ProducerTable::decode(&mut bytes).unwrap();
+    decoded.decode_idle_times(&mut bytes).unwrap();
+    assert_eq!(decoded, producers);
     assert!(ProducerTable::decode(&mut Bytes::from_static(&[0, 0, 1])).is_err());
 }

@@ -118,12 +118,17 @@ impl Transactions {
 impl ProducerTable {
     /// Checks a marker before it is appended. Fails if it is from a former coordinator, or for a former
     /// producer. A repeated marker is a duplicate, also if the next transaction has begun.
+    ///
+    /// Outcomes are compared only up to the last coordinator epoch. A later coordinator may have lost the
+    /// end of its log, and then uses the same offsets again.
     pub fn check_marker(&self, marker: &Marker) -> Result<SequenceCheck, ResponseError> {
         let Some(producer) = self.by_id.get(&marker.producer_id) else {
             return Ok(SequenceCheck::Fresh);
         };
         let transaction = &producer.transaction;
-        if marker.outcome.is_some() && marker.outcome <= transaction.last_outcome {
+        let is_known_epoch = marker.coordinator_epoch <= transaction.coordinator_epoch;
+        if is_known_epoch && marker.outcome.is_some() && marker.outcome <= transaction.last_outcome
+        {
             let offset = transaction.last_marker.unwrap_or(NO_OFFSET);
             return Ok(SequenceCheck::Duplicate(offset));
         }
@@ -184,7 +189,7 @@ impl ProducerTable {
         let transaction = &mut producer.transaction;
         transaction.coordinator_epoch = transaction.coordinator_epoch.max(marker.coordinator_epoch);
         transaction.last_marker = Some(offset);
-        transaction.last_outcome = transaction.last_outcome.max(marker.outcome);
+        transaction.last_outcome = marker.outcome.or(transaction.last_outcome);
         let Some(first_offset) = transaction.first_offset.take() else {
             return;
         };

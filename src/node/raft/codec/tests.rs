@@ -87,9 +87,9 @@ fn random_bytes() -> impl Strategy<Value = Bytes> {
 /// An append request or a snapshot with one replaced byte.
 fn damaged_bytes() -> impl Strategy<Value = Bytes> {
     let message = prop_oneof![
-        append().prop_map(|request| encode_append(&request)),
+        append().prop_map(|request| append_body(&request)),
         (vote(), snapshot_meta(), data())
-            .prop_map(|(vote, meta, data)| encode_snapshot(&vote, &meta, &data)),
+            .prop_map(|(vote, meta, data)| snapshot_body(&vote, &meta, &data)),
     ];
     (message, any::<Index>(), any::<u8>()).prop_map(|(message, at, byte)| {
         let mut bytes = message.to_vec();
@@ -114,7 +114,7 @@ fn survives<T: Serialize + DeserializeOwned + Debug + PartialEq>(message: &T) {
 proptest! {
     #[test]
     fn appends_survive_their_bytes(request in append(), response in append_answer()) {
-        let read = decode_append(encode_append(&request)).unwrap();
+        let read = decode_append(append_body(&request)).unwrap();
         prop_assert_eq!(format!("{read:?}"), format!("{request:?}"));
         survives(&response);
     }
@@ -130,15 +130,15 @@ proptest! {
 
     #[test]
     fn snapshots_survive_their_bytes(vote in vote(), meta in snapshot_meta(), data in data()) {
-        let bytes = encode_snapshot(&vote, &meta, &data);
+        let bytes = snapshot_body(&vote, &meta, &data);
         prop_assert_eq!(decode_snapshot(bytes).unwrap(), (vote, meta, data));
         survives(&SnapshotResponse::<TypeConfig>::new(vote));
     }
 
     #[test]
     fn other_bytes_are_refused(bytes in prop_oneof![random_bytes(), damaged_bytes()]) {
-        read(&bytes, decode_append, encode_append);
-        read(&bytes, decode_snapshot, |(vote, meta, data)| encode_snapshot(vote, meta, data));
+        read(&bytes, decode_append, append_body);
+        read(&bytes, decode_snapshot, |(vote, meta, data)| snapshot_body(vote, meta, data));
         read::<AppendEntriesResponse<TypeConfig>>(&bytes, decode, encode);
         read::<VoteRequest<TypeConfig>>(&bytes, decode, encode);
         read::<VoteResponse<TypeConfig>>(&bytes, decode, encode);
@@ -148,14 +148,14 @@ proptest! {
 
     #[test]
     fn a_message_that_is_cut_off_or_too_long_is_refused(request in append(), more: u8) {
-        let bytes = encode_append(&request);
+        let bytes = append_body(&request);
         prop_assert!(decode_append(bytes.slice(..bytes.len() - 1)).is_err());
         prop_assert!(decode_append([&bytes[..], &[more]].concat().into()).is_err());
     }
 
     #[test]
     fn memory_for_entries_follows_the_input(request in append()) {
-        let bytes = encode_append(&request);
+        let bytes = append_body(&request);
         let entries = decode_append(bytes.clone()).unwrap().entries;
         // A vector starts with four places and doubles; an entry has at least 17 bytes.
         prop_assert!(entries.capacity() <= 4.max(2 * bytes.len() / 17));
@@ -163,7 +163,7 @@ proptest! {
 
     #[test]
     fn entries_are_slices_of_the_message(request in append()) {
-        let bytes = encode_append(&request);
+        let bytes = append_body(&request);
         let message = bytes.as_ptr_range();
         for entry in decode_append(bytes.clone()).unwrap().entries {
             if let EntryPayload::Normal(EntryData { bytes }) = entry.payload && !bytes.is_empty() {
@@ -186,4 +186,19 @@ fn a_count_or_a_length_beyond_the_end_is_refused() {
     snapshot.extend(u32::MAX.to_be_bytes());
     let error = decode_snapshot(snapshot.into()).unwrap_err();
     assert_eq!(error.to_string(), "a length beyond the end");
+}
+
+const TO: MemberId = MemberId(7 << 16 | 2);
+
+fn body(mut request: Bytes) -> Bytes {
+    assert_eq!(take_member(&mut request).unwrap(), TO);
+    request
+}
+
+fn append_body(request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
+    body(encode_append(TO, request))
+}
+
+fn snapshot_body(vote: &Vote, meta: &SnapshotMeta, data: &Bytes) -> Bytes {
+    body(encode_snapshot(TO, vote, meta, data))
 }

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use super::RaftGroup;
 use crate::model::NodeId;
 use crate::node::link::{Channel, PeerMethod};
+use crate::node::metadata::MemberId;
 use crate::node::raft::codec;
 use crate::node::raft::types::{RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
 use crate::node::storage::{CompactedSegments, CopiedFile};
@@ -61,7 +62,7 @@ impl RaftGroup {
             // The leader has sent it again, because the response to the first one was lost.
             return Ok(self.raft.install_full_snapshot(vote, snapshot).await?);
         }
-        let leader = NodeId(vote.leader_id.voted_for);
+        let leader = MemberId(vote.leader_id.voted_for).node();
         let listed = self.request(leader, &CompactedRequest::List).await?;
         let listed = CompactedSegments::decode(listed)?;
         let log = self.log.clone();

@@ -1,15 +1,24 @@
-//! The nodes of a group, and changes of its voters.
+//! The members of a group, and changes of them.
 
 use std::collections::BTreeSet;
+use std::io;
 
-use openraft::EmptyNode;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, Precondition};
+use openraft::{ChangeMembers, EmptyNode, EntryPayload};
 
+use super::recovery::NO_CANDIDATE;
 use super::{LogLoss, RaftGroup};
 use crate::model::NodeId;
+use crate::node::metadata::{MemberId, PartitionImage};
+use crate::node::raft::types::{
+    self, CommittedLeaderId, Entry, LogId, RPC_TIMEOUT, StoredMembership, Vote,
+};
+use crate::node::storage::LogPosition;
 
 #[derive(Debug, Clone)]
 pub struct GroupMembership {
-    pub me: NodeId,
+    pub me: MemberId,
     pub nodes: ReplicaNodes,
     pub log_loss: LogLoss,
 }
@@ -19,45 +28,247 @@ pub struct GroupMembership {
 pub struct ReplicaNodes {
     /// The replicas that clients see, with the preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// See [`PartitionImage::extra_voter`](crate::node::metadata::PartitionImage::extra_voter).
-    pub extra_voter: Option<NodeId>,
+    /// The replicas in the same order, and then the extra voters.
+    pub members: Vec<MemberId>,
+    /// The number of replicas before or after a move, whichever is smaller.
+    pub replication_factor: usize,
     /// Whether replicas are moving to other nodes, so that not every node here is a voter.
     pub are_changing: bool,
 }
 
 impl ReplicaNodes {
+    /// For a group whose replicas never move.
+    pub fn fixed(replicas: Vec<NodeId>) -> Self {
+        Self {
+            members: replicas
+                .iter()
+                .map(|node| MemberId::new(*node, 0))
+                .collect(),
+            replication_factor: replicas.len(),
+            replicas,
+            are_changing: false,
+        }
+    }
+
+    pub fn of(partition: &PartitionImage) -> Self {
+        Self {
+            replicas: partition.replicas.clone(),
+            members: partition
+                .nodes()
+                .map(|node| partition.member(node))
+                .collect(),
+            replication_factor: partition
+                .original()
+                .replicas
+                .len()
+                .min(partition.target().replicas.len()),
+            are_changing: partition.reassignment.is_active(),
+        }
+    }
+
     pub fn all(&self) -> impl Iterator<Item = NodeId> {
-        self.replicas.iter().copied().chain(self.extra_voter)
+        self.members.iter().map(|member| member.node())
     }
 }
 
-impl RaftGroup {
-    /// Sends the log to these nodes. Returns whether all of them have caught up.
-    pub async fn add_learners(&self, nodes: &BTreeSet<NodeId>) -> bool {
-        let committed = self.committed();
-        let matched = self.matched();
-        for node in nodes.iter().filter(|node| **node != self.me()) {
-            if !matched.contains_key(node) {
-                let added = self.raft.add_learner(node.0, EmptyNode {}, false).await;
-                if let Err(error) = added {
-                    tracing::warn!(group = %self.id, %node, %error, "cannot add the replica yet");
-                }
-                return false;
-            }
+/// The members of a group according to the newest membership entry of this replica's log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Members {
+    /// The voters of all configurations.
+    pub voters: BTreeSet<MemberId>,
+    pub learners: BTreeSet<MemberId>,
+    pub is_joint: bool,
+    /// `None` if the log has no membership entry.
+    pub entry: Option<LogPosition>,
+}
+
+impl Members {
+    fn of(stored: &StoredMembership) -> Self {
+        let membership = stored.membership();
+        Self {
+            voters: membership.voter_ids().map(MemberId).collect(),
+            learners: membership.learner_ids().map(MemberId).collect(),
+            is_joint: membership.get_joint_config().len() > 1,
+            entry: stored.log_id().as_ref().map(types::position),
         }
-        let has_all = |node: &NodeId| matched.get(node).is_some_and(|at| *at >= committed);
-        nodes.iter().all(|node| *node == self.me() || has_all(node))
     }
 
-    /// Makes these nodes the voters. Returns after the change is committed or has failed. The caller
-    /// must not cancel this (see [`RaftGroup::begin_call`]).
-    pub async fn change_voters(&self, voters: BTreeSet<NodeId>) {
-        let ids: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
-        match self.raft.change_membership(ids, false).await {
-            Ok(_) => tracing::info!(group = %self.id, ?voters, "changed the voters"),
+    pub fn contains(&self, member: MemberId) -> bool {
+        self.voters.contains(&member) || self.learners.contains(&member)
+    }
+
+    /// Whether these are the voters of a single configuration, and there is no learner.
+    pub fn are(&self, voters: &BTreeSet<MemberId>) -> bool {
+        self.voters == *voters && self.learners.is_empty() && !self.is_joint
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MembershipChange {
+    AddLearners(BTreeSet<MemberId>),
+    RemoveLearners(BTreeSet<MemberId>),
+    /// Other voters leave the group.
+    SetVoters(BTreeSet<MemberId>),
+}
+
+impl RaftGroup {
+    /// This replica's id in the group.
+    pub fn member(&self) -> MemberId {
+        self.me
+    }
+
+    /// The members a moment ago. A change must be based on [`Self::committed_members`].
+    pub fn members(&self) -> Members {
+        let metrics = self.raft.server_metrics();
+        Members::of(&metrics.borrow_watched().membership_config)
+    }
+
+    /// Whether this replica is a voter according to its log. Entries for an earlier replica on this node
+    /// do not count.
+    pub fn is_voter(&self) -> bool {
+        self.voter_on(self.me()) == Some(self.me)
+    }
+
+    /// The voters of each configuration according to this replica's log. None right after the start.
+    pub fn configurations(&self) -> Vec<Vec<MemberId>> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let configurations = metrics
+            .membership_config
+            .membership()
+            .get_joint_config()
+            .iter();
+        configurations
+            .map(|voters| voters.iter().copied().map(MemberId).collect())
+            .collect()
+    }
+
+    pub(super) fn member_on(&self, node: NodeId) -> Option<MemberId> {
+        let Members {
+            voters, learners, ..
+        } = self.members();
+        voters
+            .into_iter()
+            .chain(learners)
+            .find(|member| member.node() == node)
+    }
+
+    pub(super) fn voter_on(&self, node: NodeId) -> Option<MemberId> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let mut voters = metrics
+            .membership_config
+            .membership()
+            .voter_ids()
+            .map(MemberId);
+        voters.find(|voter| voter.node() == node)
+    }
+
+    /// The members, if their entry is committed and a majority confirms that this node leads in `term`.
+    pub async fn committed_members(&self, term: u64) -> Option<Members> {
+        let guard = self.begin_call().await?;
+        self.read_index_for(&guard).await.ok()?;
+        let members = self.raft.with_raft_state(move |state| {
+            let (newest, committed) = (
+                state.membership_state.effective(),
+                state.membership_state.committed(),
+            );
+            let is_settled =
+                newest.log_id() == committed.log_id() && state.vote_ref().leader_id.term == term;
+            is_settled.then(|| Members::of(newest))
+        });
+        members.await.ok()?
+    }
+
+    /// Whether these nodes reach the current commit index within the timeout of a request. The commit
+    /// index at the end of the wait would be out of reach for a slow link under load.
+    pub async fn catch_up(&self, nodes: &[NodeId]) -> bool {
+        let (goal, mut progress) = (self.committed(), self.watch_progress());
+        let have_all = || {
+            let matched = self.matched();
+            nodes
+                .iter()
+                .all(|node| *node == self.me() || matched.get(node).is_some_and(|at| *at >= goal))
+        };
+        let waited = async { while !have_all() && progress.changed().await {} };
+        tokio::time::timeout(RPC_TIMEOUT, waited).await.is_ok() && have_all()
+    }
+
+    /// Changes the members, if they are still `members` and this node still leads in `term`. Returns after
+    /// the change is committed or has failed. The caller must not cancel this (see
+    /// [`RaftGroup::begin_call`]).
+    pub async fn change_members(&self, members: &Members, change: &MembershipChange, term: u64) {
+        let ids = |members: &BTreeSet<MemberId>| -> BTreeSet<u64> {
+            members.iter().map(|member| member.0).collect()
+        };
+        let request = match change {
+            MembershipChange::AddLearners(new) => {
+                ChangeMembers::AddNodes(new.iter().map(|member| (member.0, EmptyNode {})).collect())
+            }
+            MembershipChange::RemoveLearners(old) => ChangeMembers::RemoveNodes(ids(old)),
+            MembershipChange::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(ids(voters)),
+        };
+        let preconditions = [
+            Precondition::CommittedLeaderId {
+                committed_leader_id: CommittedLeaderId::new(term),
+            },
+            Precondition::LastMembershipLogId {
+                last_membership_log_id: members.entry.map(types::log_id),
+            },
+        ];
+        match self
+            .raft
+            .change_membership_if(request, false, preconditions)
+            .await
+        {
+            Ok(_) => tracing::info!(group = %self.id, ?change, "changed the members"),
             Err(error) => {
-                tracing::warn!(group = %self.id, ?voters, %error, "cannot change the voters yet");
+                tracing::warn!(group = %self.id, ?change, %error, "cannot change the members yet");
             }
         }
+    }
+
+    /// Appends an entry that makes all members in metadata voters, as a leader of `term` would, and campaigns.
+    /// Only for a group in which no member can be elected, and with a term above that of every member. Fails if
+    /// the log no longer ends at `last`.
+    pub async fn force_voters(&self, term: u64, last: Option<LogPosition>) -> io::Result<()> {
+        let guard = self.begin_call().await;
+        let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;
+        if self.log.state().last != last {
+            return Err(io::Error::other("the log has changed"));
+        }
+        // Entry 0 has term 0, whichever node writes it.
+        let at = last.map_or(LogPosition { term: 0, index: 0 }, |last| LogPosition {
+            term,
+            index: last.index + 1,
+        });
+        let voters = types::Voters::new_with_defaults(vec![self.member_ids()], []);
+        let request = AppendEntriesRequest {
+            vote: Vote::new_committed(term, NO_CANDIDATE),
+            prev_log_id: last.map(types::log_id),
+            entries: vec![Entry {
+                log_id: types::log_id(at),
+                payload: EntryPayload::Membership(voters),
+            }],
+            leader_commit: None::<LogId>,
+        };
+        let response = self
+            .raft
+            .append_entries(request)
+            .await
+            .map_err(io::Error::other)?;
+        if !response.is_success() {
+            return Err(io::Error::other(format!(
+                "the entry was refused: {response}"
+            )));
+        }
+        // At once, because this replica now refuses a real leader of that term, such as a late initialiser.
+        self.start_election().await;
+        Ok(())
+    }
+
+    /// The members according to metadata, as openraft's node ids.
+    pub(super) fn member_ids(&self) -> BTreeSet<u64> {
+        self.nodes().members.iter().map(|member| member.0).collect()
     }
 }

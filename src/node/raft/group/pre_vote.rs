@@ -19,6 +19,7 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use super::RaftGroup;
 use crate::model::{BootId, NodeId};
 use crate::node::link::{Channel, PeerMethod};
+use crate::node::metadata::MemberId;
 use crate::node::raft::codec;
 use crate::node::raft::types::TypeConfig;
 use crate::node::storage::LogPosition;
@@ -49,9 +50,12 @@ impl RaftGroup {
     }
 
     async fn has_support(&self, timeout: Duration) -> bool {
-        let request = codec::encode(&(self.me().0, self.log().state().last));
+        let request = (self.me().0, self.log().state().last);
         let ask = async |voter: NodeId| {
-            let (method, payload) = (PeerMethod::PreVote, request.clone());
+            let (method, payload) = (
+                PeerMethod::PreVote,
+                codec::encode_for(self.voter_on(voter)?, &request),
+            );
             let (channel, links) = (Channel::Control, &self.links);
             let response = links.call(voter, channel, method, self.id, payload, timeout);
             let response = response.await;
@@ -79,7 +83,7 @@ impl RaftGroup {
         &self,
         request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
-        let candidate = NodeId(request.vote.leader_id.voted_for);
+        let candidate = MemberId(request.vote.leader_id.voted_for).node();
         let _pending = self.pending_votes.token();
         let response = self.raft.vote(request).await?;
         if response.vote_granted {

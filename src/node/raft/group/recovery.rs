@@ -16,7 +16,7 @@ use crate::node::raft::types;
 use crate::node::storage::{LogPosition, Lost};
 
 /// An id that no node has: a vote for it supports no candidate.
-const NO_CANDIDATE: u64 = 0;
+pub const NO_CANDIDATE: u64 = 0;
 
 /// Whether a replica has every entry that it ever acknowledged, and so may take part in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +50,13 @@ impl RaftGroup {
             None if may_be_lost() => RecoveryState::Empty,
             None => RecoveryState::Complete,
         }
+    }
+
+    /// Whether this replica is a voter and has every entry that it ever acknowledged.
+    pub fn can_campaign(&self) -> bool {
+        // Right after the start, openraft has not published the log's membership yet.
+        let is_voter = || self.is_voter() || self.members().entry.is_none();
+        self.log.state().last.is_some() && self.recovery() == RecoveryState::Complete && is_voter()
     }
 
     /// Whether this replica may vote for a candidate of `term` whose log ends at `last`.

@@ -74,6 +74,9 @@ impl DirtyLog {
 }
 
 impl CompactionPlan {
+    /// The length of [`Self::encode`].
+    pub const BYTES: usize = TAG.len() + 4 * size_of::<i64>();
+
     /// The data of an entry with this plan. The entry is also the last one of its segment.
     pub fn encode(&self) -> Bytes {
         let fields = [

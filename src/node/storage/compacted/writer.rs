@@ -33,6 +33,7 @@ pub struct CompactedWriter<'a> {
     block: BytesMut,
     max_timestamp: i64,
     open: Option<OpenSegment>,
+    segment_bytes: u64,
 }
 
 struct OpenSegment {
@@ -43,8 +44,11 @@ struct OpenSegment {
 }
 
 impl<'a> CompactedWriter<'a> {
-    pub fn new(log: &'a GroupLog, from: i64) -> Self {
+    /// `segment_bytes` is the topic's config. Retention removes whole segments, so larger ones would keep old
+    /// records together with new ones.
+    pub fn new(log: &'a GroupLog, from: i64, segment_bytes: u64) -> Self {
         Self {
+            segment_bytes: segment_bytes.max(MIN_BYTES),
             log,
             resets: log.inner.lock().resets,
             written_upto: from,
@@ -68,7 +72,8 @@ impl<'a> CompactedWriter<'a> {
             return Ok(());
         }
         self.write_block(upto)?;
-        let is_full = |open: &OpenSegment| open.segment.bytes >= open.max_bytes;
+        let is_full =
+            |open: &OpenSegment| open.segment.bytes >= open.max_bytes.min(self.segment_bytes);
         if self.open.as_ref().is_some_and(is_full) {
             self.seal()?;
         }

@@ -31,7 +31,7 @@ fn batches(log: &GroupLog, offsets: Range<i64>) -> io::Result<Vec<(BatchHeader, 
 }
 
 fn compact(log: &GroupLog, upto: i64) -> io::Result<()> {
-    let mut writer = CompactedWriter::new(log, log.log_start());
+    let mut writer = CompactedWriter::new(log, log.log_start(), u64::MAX);
     for (header, batch) in batches(log, log.log_start()..upto)? {
         let end = header.last_offset() + 1;
         if is_kept(header.base_offset) {
@@ -61,7 +61,7 @@ fn fill(log: &GroupLog, count: u64) -> io::Result<()> {
 
 fn purge(log: &GroupLog) -> io::Result<()> {
     log.release_compacted(i64::MAX);
-    log.retention_point(0, -1, -1, u64::MAX)
+    log.retention_point(limits(0, -1, -1), u64::MAX)
         .map_or(Ok(()), |upto| log.purge(upto))
 }
 
@@ -115,7 +115,7 @@ fn a_gap_may_be_wider_than_an_index_row() {
     let far = i64::from(u32::MAX) * 5;
     let mut later = all[1].1.to_vec();
     later[..8].copy_from_slice(&far.to_be_bytes());
-    let mut writer = CompactedWriter::new(&log, 0);
+    let mut writer = CompactedWriter::new(&log, 0, u64::MAX);
     writer.add(&all[0].1, 1000, 1).unwrap();
     writer.add(&later, 1001, far + 1).unwrap();
     writer.finish(far + 1, 0).unwrap();
@@ -135,11 +135,11 @@ fn retention_removes_the_oldest_compacted_segments_first() {
     purge(&log).unwrap();
     let (_, upto) = (log.log_start(), log.compacted_upto().0);
     assert_eq!((upto, log.state().purged), (312, Some(at(1, 311))));
-    log.expire_compacted(1100, 0, -1).unwrap();
+    log.expire_compacted(limits(1100, 0, -1)).unwrap();
     let start = log.log_start();
     assert!((1..100).contains(&start), "{start}");
-    assert_eq!(log.retention_point(1100, 0, -1, u64::MAX), None);
-    log.expire_compacted(5000, 0, -1).unwrap();
+    assert_eq!(log.retention_point(limits(1100, 0, -1), u64::MAX), None);
+    log.expire_compacted(limits(5000, 0, -1)).unwrap();
     assert_eq!(log.log_start(), 312);
     log.raise_log_start(320);
     let later: Vec<i64> = (320..400).collect();

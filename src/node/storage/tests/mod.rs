@@ -135,3 +135,11 @@ pub fn grow(log: &GroupLog, count: u64) {
     append(log, vec![member(1, 0), blank(1, 1)]);
     append(log, (2..2 + count).map(|index| data(1, index, 2)).collect());
 }
+
+fn limits(now_ms: i64, retention_ms: i64, retention_bytes: i64) -> RetentionLimits {
+    RetentionLimits {
+        now_ms,
+        retention_ms,
+        retention_bytes,
+    }
+}

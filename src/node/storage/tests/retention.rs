@@ -24,17 +24,30 @@ fn retention_drops_whole_segments_that_have_a_state() {
         "26 batches of 161 bytes are the first past 4096"
     );
     assert!(log.ends_sealed_segment(27) && !log.ends_sealed_segment(26));
-    assert_eq!(log.retention_point(5000, 10, -1, 101), None, "no state yet");
+    assert_eq!(
+        log.retention_point(limits(5000, 10, -1), 101),
+        None,
+        "no state yet"
+    );
     log.save_snapshot(sealed[0], b"state one").unwrap();
     log.save_snapshot(sealed[1], b"state two").unwrap();
-    assert_eq!(log.retention_point(5000, 10, -1, 101), Some(sealed[1]));
-    assert_eq!(log.retention_point(5000, 10, -1, 30), Some(sealed[0]));
-    assert_eq!(log.retention_point(1028, 0, -1, 101), Some(sealed[0]));
     assert_eq!(
-        log.retention_point(0, -1, 100 * 161 - 26 * 161, 101),
+        log.retention_point(limits(5000, 10, -1), 101),
+        Some(sealed[1])
+    );
+    assert_eq!(
+        log.retention_point(limits(5000, 10, -1), 30),
         Some(sealed[0])
     );
-    assert_eq!(log.retention_point(0, -1, -1, 101), None);
+    assert_eq!(
+        log.retention_point(limits(1028, 0, -1), 101),
+        Some(sealed[0])
+    );
+    assert_eq!(
+        log.retention_point(limits(0, -1, 100 * 161 - 26 * 161), 101),
+        Some(sealed[0])
+    );
+    assert_eq!(log.retention_point(limits(0, -1, -1), 101), None);
     log.purge(sealed[0]).unwrap();
     assert_eq!((log.log_start(), log.state().purged), (52, Some(sealed[0])));
     assert_eq!(log.read(0..u64::MAX, 1).unwrap()[0].at, at(1, 28));
@@ -235,7 +248,7 @@ fn segments_before_the_log_start_are_purged() {
     // The first segment has the offsets below 52.
     let sealed = at(1, 27);
     log.save_snapshot(sealed, b"state").unwrap();
-    let point = || log.retention_point(0, -1, -1, 101);
+    let point = || log.retention_point(limits(0, -1, -1), 101);
     assert_eq!(point(), None);
     log.raise_log_start(51);
     assert_eq!((log.log_start(), point()), (51, None));

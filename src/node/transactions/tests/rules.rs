@@ -227,10 +227,10 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     bench.end_writes(Ok(()));
     assert_eq!(bench.state(), Some(TransactionState::PrepareAbort));
     bench.finish();
-    assert_eq!(
-        bench.end(producer, Commit),
-        Err(ResponseError::ProducerFenced)
-    );
+    assert_eq!(bench.end(producer, Commit), Err(E::InvalidTxnState));
+    let next = bench.end(producer, Abort).unwrap();
+    assert_eq!(bench.add(producer, 0), Err(E::ProducerFenced));
+    assert_eq!(bench.add(next, 0), Ok(next));
 }
 
 #[test]

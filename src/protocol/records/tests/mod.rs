@@ -154,14 +154,14 @@ fn append_time_replaces_every_timestamp_and_reseals() {
 }
 
 #[test]
-fn an_open_max_timestamp_is_computed_and_a_true_one_left_alone() {
+fn a_missing_max_timestamp_is_computed_from_the_records() {
     let original = golden::bytes(golden::LZ4);
     let mut batch = BytesMut::from(original.clone());
     batch[35..43].copy_from_slice(&(-1i64).to_be_bytes());
     seal(&mut batch);
-    assert_eq!(fix_max_timestamp(&mut batch), Ok(1_700_000_000_005));
-    assert_eq!(batch, original);
-    assert_eq!(fix_max_timestamp(&mut batch), Ok(1_700_000_000_005));
+    let max = inspect(&batch).unwrap().max_timestamp;
+    assert_eq!(max, 1_700_000_000_005);
+    set_max_timestamp(&mut batch, max);
     assert_eq!(batch, original);
 }
 

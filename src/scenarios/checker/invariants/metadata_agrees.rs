@@ -69,7 +69,11 @@ fn impossible_states(history: &History, findings: &mut ViolationLog<'_>) {
         let replicas = sorted(history.replicas_of(partition));
         let is_possible = |seen: &PartitionSeen| {
             let mut named = seen.isr.iter().chain(&seen.leader);
-            sorted(&seen.replicas) == replicas
+            let is_moved = history.topics[partition.0 as usize].moves
+                && !seen.replicas.is_empty()
+                && !has_repetition(&seen.replicas)
+                && seen.replicas.iter().all(|node| replicas.contains(node));
+            (is_moved || sorted(&seen.replicas) == replicas)
                 && !has_repetition(&seen.isr)
                 && named.all(|node| replicas.contains(node))
         };
@@ -174,8 +178,11 @@ fn usable(history: &History, response: &MetadataSeen, findings: &mut ViolationLo
             .flat_map(|log| &log.records.epochs)
             .map(|epoch| epoch.1)
             .max();
-        let is_healthy =
-            seen.error == 0 && seen.leader.is_some() && sorted(&seen.isr) == sorted(&seen.replicas);
+        let is_healthy = seen.error == 0
+            && seen.leader.is_some()
+            && [&seen.isr, &seen.replicas]
+                .iter()
+                .all(|nodes| sorted(nodes) == sorted(history.replicas_of(partition)));
         // The epoch is -1 if the broker does not report it.
         let but = match newest.filter(|newest| (0..*newest).contains(&seen.epoch)) {
             Some(newest) => format!("a record has epoch {newest}"),

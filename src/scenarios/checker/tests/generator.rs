@@ -167,6 +167,7 @@ impl World {
             at,
             name: String::from("t"),
             partitions: vec![NODES.into(); self.shape.partitions as usize],
+            moves: false,
         }));
         self.metadata();
         self.phase(Phase::Before);

@@ -74,6 +74,7 @@ impl HistoryBuilder {
             at: Micros(0),
             name: String::from("t"),
             partitions: vec![NODES.into(), NODES.into()],
+            moves: false,
         }))
     }
 

@@ -71,6 +71,7 @@ impl World {
                 at,
                 name,
                 partitions,
+                moves: false,
             }));
         }
         world

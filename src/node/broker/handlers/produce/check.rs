@@ -6,8 +6,8 @@ use kafka_protocol::ResponseError;
 use super::detached;
 use crate::model::configs::TopicConfigs;
 use crate::protocol::records::{
-    BatchHeader, Compression, RecordError, TimestampType, filter, fix_max_timestamp, recompress,
-    set_append_time, validate_for_append,
+    BatchHeader, Compression, RecordError, TimestampType, filter, inspect, recompress,
+    set_append_time, set_max_timestamp, validate_for_append,
 };
 
 /// The first version whose clients support zstd (KIP-110).
@@ -62,6 +62,7 @@ impl BatchValidator {
     pub fn check(&self, batch: Bytes, topic: TopicConfigs<'_>) -> Result<Bytes, RejectedBatch> {
         let header = validate_for_append(&batch, topic.max_message_bytes())?;
         self.check_client(&header)?;
+        let max_timestamp = inspect(&batch)?.max_timestamp;
         if topic.is_compacted() {
             check_keys(&batch)?;
         }
@@ -69,7 +70,8 @@ impl BatchValidator {
         if topic.is_log_append_time() {
             return Ok(self.with_append_time(&batch));
         }
-        self.with_producers_time(batch, &header, topic)
+        self.check_time(&header, max_timestamp, topic)?;
+        Ok(with_max_timestamp(batch, &header, max_timestamp))
     }
 
     fn check_client(&self, header: &BatchHeader) -> Result<(), RejectedBatch> {
@@ -96,27 +98,17 @@ impl BatchValidator {
         copy.freeze()
     }
 
-    fn with_producers_time(
+    fn check_time(
         &self,
-        batch: Bytes,
         header: &BatchHeader,
+        max: i64,
         topic: TopicConfigs<'_>,
-    ) -> Result<Bytes, RejectedBatch> {
+    ) -> Result<(), RejectedBatch> {
         if header.timestamp_type() == TimestampType::LogAppendTime {
             let message = "a producer may not set the timestamp type to LogAppendTime";
             return Err(RejectedBatch::new(ResponseError::InvalidTimestamp, message));
         }
-        let (batch, max) = with_max_timestamp(batch, header)?;
-        self.check_time(header.base_timestamp, max, topic)?;
-        Ok(batch)
-    }
-
-    fn check_time(
-        &self,
-        base: i64,
-        max: i64,
-        topic: TopicConfigs<'_>,
-    ) -> Result<(), RejectedBatch> {
+        let base = header.base_timestamp;
         let (before, after) = (
             topic.timestamp_before_max_ms(),
             topic.timestamp_after_max_ms(),
@@ -160,14 +152,14 @@ fn compressed(
     Ok(batch)
 }
 
-/// The batch and its largest timestamp, which is computed if the producer did not set it.
-fn with_max_timestamp(batch: Bytes, header: &BatchHeader) -> Result<(Bytes, i64), RejectedBatch> {
-    if header.max_timestamp >= header.base_timestamp {
-        return Ok((detached(batch), header.max_timestamp));
+/// The batch with the largest timestamp of its records in the header. Some clients do not set it.
+fn with_max_timestamp(batch: Bytes, header: &BatchHeader, max: i64) -> Bytes {
+    if header.max_timestamp == max {
+        return detached(batch);
     }
     let mut copy = BytesMut::from(&batch[..]);
-    let max = fix_max_timestamp(&mut copy)?;
-    Ok((copy.freeze(), max))
+    set_max_timestamp(&mut copy, max);
+    copy.freeze()
 }
 
 fn check_keys(batch: &Bytes) -> Result<(), RejectedBatch> {

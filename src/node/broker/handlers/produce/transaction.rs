@@ -11,6 +11,8 @@ use crate::node::partition::TransactionGuard;
 use crate::node::transactions::{PartitionCheck, Producer};
 use crate::protocol::records::BatchHeader;
 
+/// The first version whose clients know TRANSACTION_ABORTABLE.
+const ABORTABLE: i16 = 11;
 /// The first version whose clients expect the broker to add partitions to the transaction.
 const ADDS_PARTITIONS: i16 = 12;
 
@@ -93,6 +95,9 @@ pub fn partition_check(version: i16) -> PartitionCheck {
 pub fn client_error(version: i16, error: ResponseError) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
+        ResponseError::TransactionAbortable if version < ABORTABLE => {
+            ResponseError::InvalidTxnState
+        }
         ResponseError::ConcurrentTransactions if version >= ADDS_PARTITIONS => error,
         ResponseError::ConcurrentTransactions
         | ResponseError::NetworkException
@@ -185,6 +190,9 @@ mod tests {
         let busy = ResponseError::ConcurrentTransactions;
         assert_eq!(client_error(11, busy), ResponseError::NotEnoughReplicas);
         assert_eq!(client_error(12, busy), busy);
+        let late = ResponseError::TransactionAbortable;
+        assert_eq!(client_error(10, late), ResponseError::InvalidTxnState);
+        assert_eq!(client_error(11, late), late);
         let fenced = client_error(11, ResponseError::ProducerFenced);
         assert_eq!(fenced, ResponseError::InvalidProducerEpoch);
     }

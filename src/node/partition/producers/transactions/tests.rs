@@ -169,13 +169,14 @@ fn a_marker_without_a_transaction_counts_for_later_batches() {
 fn a_producer_with_an_open_transaction_never_expires() {
     const DAY: i64 = PRODUCER_ID_EXPIRATION.as_millis() as i64;
     let mut table = ProducerTable::default();
-    table.advance_time(DAY);
     append(&mut table, PRODUCER, 10);
-    table.advance_time(9 * DAY);
+    table.set_time(DAY);
+    table.set_time(9 * DAY);
     assert_eq!(table.first_unstable(), Some(10));
     assert!(table.transaction_guard(PRODUCER).is_open(0));
     table.end_transaction(&marker(TransactionResult::Abort), 11);
-    table.advance_time(18 * DAY);
+    table.set_time(10 * DAY);
+    table.set_time(18 * DAY);
     assert_eq!(table.states().count(), 0);
 }
 

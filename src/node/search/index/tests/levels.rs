@@ -330,7 +330,7 @@ fn what_retention_dropped_is_not_found() {
 
 /// Compacts the log up to an offset: keeps each tenth record.
 fn compact(log: &GroupLog, upto: i64) {
-    let mut writer = CompactedWriter::new(log, 0);
+    let mut writer = CompactedWriter::new(log, 0, u64::MAX);
     let batches = log.read_batches(0, upto, usize::MAX).unwrap();
     for batch in records::split(batches).unwrap() {
         let header = BatchHeader::parse(&batch).unwrap();

@@ -214,6 +214,7 @@ impl SampleBuilder {
             at: Micros(290_000),
             name: self.plot.topic.to_owned(),
             partitions: vec![NODES.into(); 3],
+            moves: false,
         }));
         self.phase(LOAD.start, Phase::Before);
         for node in NODES {

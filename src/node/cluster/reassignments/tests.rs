@@ -1,0 +1,102 @@
+use super::*;
+use crate::node::metadata::Reassignment;
+
+fn assignment(replicas: &[u64]) -> Assignment {
+    Assignment {
+        replicas: replicas.iter().copied().map(NodeId).collect(),
+        extra_voter: None,
+    }
+}
+
+fn moving(from: &[u64], to: &[u64]) -> PartitionImage {
+    let mut partition = PartitionImage {
+        replicas: assignment(from).replicas,
+        extra_voter: None,
+        initialiser: NodeId(from[0]),
+        added_at: 0,
+        reassignment: Reassignment::default(),
+    };
+    partition.move_to(assignment(to), 7);
+    partition
+}
+
+fn ids(partition: &PartitionImage, nodes: &[u64]) -> BTreeSet<MemberId> {
+    nodes
+        .iter()
+        .map(|node| partition.member(NodeId(*node)))
+        .collect()
+}
+
+fn members(partition: &PartitionImage, voters: &[u64], learners: &[u64]) -> Members {
+    Members {
+        voters: ids(partition, voters),
+        learners: ids(partition, learners),
+        ..Members::default()
+    }
+}
+
+#[test]
+fn a_move_adds_all_new_voters_before_it_removes_one() {
+    let partition = moving(&[1, 2, 3], &[3, 4, 5]);
+    let step = |voters, learners, me| {
+        next_step(
+            &partition,
+            &members(&partition, voters, learners),
+            NodeId(me),
+        )
+    };
+    let set_voters = |nodes| Step::Change(MembershipChange::SetVoters(ids(&partition, nodes)));
+    let add = MembershipChange::AddLearners(ids(&partition, &[4, 5]));
+    assert_eq!(step(&[1, 2, 3], &[], 1), Step::Change(add));
+    assert_eq!(step(&[1, 2, 3], &[4, 5], 1), set_voters(&[1, 2, 3, 4, 5]));
+    assert_eq!(step(&[1, 2, 3, 4, 5], &[], 1), Step::TransferLeadership);
+    assert_eq!(step(&[1, 2, 3, 4, 5], &[], 4), set_voters(&[3, 4, 5]));
+    assert_eq!(step(&[3, 4, 5], &[], 4), Step::End);
+}
+
+#[test]
+fn a_cancelled_move_gets_its_voters_back_and_leaves_no_learner() {
+    let mut partition = moving(&[1, 2, 3], &[1, 4]);
+    partition.move_to(partition.original(), 8);
+    let step = |voters, learners| {
+        next_step(
+            &partition,
+            &members(&partition, voters, learners),
+            NodeId(1),
+        )
+    };
+    let add = MembershipChange::AddLearners(ids(&partition, &[2, 3]));
+    let remove = MembershipChange::RemoveLearners(ids(&partition, &[4]));
+    assert_eq!(step(&[1, 4], &[]), Step::Change(add));
+    assert_eq!(step(&[1, 2, 3], &[4]), Step::Change(remove));
+}
+
+#[test]
+fn a_move_does_not_end_in_a_joint_membership() {
+    let partition = moving(&[1, 2, 3], &[1]);
+    let joint = Members {
+        is_joint: true,
+        ..members(&partition, &[1], &[])
+    };
+    assert_ne!(next_step(&partition, &joint, NodeId(1)), Step::End);
+}
+
+#[test]
+fn only_a_cancellation_goes_on_while_a_remaining_replica_is_down() {
+    let mut partition = moving(&[1, 2, 3], &[1, 2, 4]);
+    let members = members(&partition, &[1, 2, 3], &[4]);
+    let required = |partition: &PartitionImage, down: &[u64]| {
+        required_nodes(partition, &members, |node| !down.contains(&node.0))
+    };
+    assert_eq!(
+        required(&partition, &[3]),
+        Some(assignment(&[1, 2, 4]).replicas)
+    );
+    assert_eq!(required(&partition, &[2]), None);
+    partition.move_to(partition.original(), 8);
+    assert_eq!(
+        required(&partition, &[2]),
+        Some(assignment(&[1, 3]).replicas)
+    );
+    assert_eq!(required(&partition, &[2, 3]), None);
+}

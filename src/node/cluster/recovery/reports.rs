@@ -1,0 +1,243 @@
+//! What a replica concludes from the reports of the other members, without I/O.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::NodeId;
+use crate::node::metadata::MemberId;
+use crate::node::raft::{RaftGroup, RecoveryState};
+use crate::node::storage::LogPosition;
+
+/// A member's report about its replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaReport {
+    pub member: MemberId,
+    term: u64,
+    pub last: Option<LogPosition>,
+    pub recovery: RecoveryState,
+    leads: bool,
+    /// The voters that its log names, by configuration. `None` if the replica cannot campaign.
+    electors: Option<Vec<Vec<MemberId>>>,
+}
+
+impl ReplicaReport {
+    pub fn of(group: &RaftGroup) -> Self {
+        let state = group.log().state();
+        let voted = state.vote.map_or(0, |vote| vote.term);
+        Self {
+            term: voted.max(group.status().term),
+            last: state.last,
+            recovery: group.recovery(),
+            member: group.member(),
+            leads: group.status().leads,
+            electors: group.can_campaign().then(|| group.configurations()),
+        }
+    }
+
+    /// Whether the voter knows where its log ended before any entries were lost.
+    fn knows_end(&self) -> bool {
+        !needs_reports(self.recovery)
+    }
+
+    /// The furthest position that the log may have reached before any entries were lost.
+    fn end(&self) -> Option<LogPosition> {
+        match self.recovery {
+            RecoveryState::CatchesUp { to } => self.last.max(Some(to)),
+            _ => self.last,
+        }
+    }
+}
+
+/// The highest term and the furthest log end in the reports of the other voters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RecoveryTarget {
+    pub term: u64,
+    pub end: Option<LogPosition>,
+}
+
+/// A replica that recovers, and the reports of the other voters.
+pub struct RecoveringReplica {
+    pub own: ReplicaReport,
+    pub others: Vec<NodeId>,
+    /// Whether replicas are moving to other nodes, so that not every node in `others` is a voter.
+    pub are_changing: bool,
+    pub reports: BTreeMap<NodeId, ReplicaReport>,
+    /// The highest term that any node knows from a leader's announcement. Nodes ignore the leaders of lower
+    /// terms, also if every replica has lost that term.
+    pub announced_term: u64,
+}
+
+impl RecoveringReplica {
+    fn term(&self) -> u64 {
+        let terms = self.reports.values().map(|report| report.term);
+        terms.max().unwrap_or(0)
+    }
+
+    /// Combines the reports of the other voters. Returns `None` if a report is missing, or if too
+    /// few of these voters know where their logs ended and the group is not new.
+    ///
+    /// Every report is needed, because a voter that has not reported may be a leader that still
+    /// counts acknowledgements from before this replica lost entries.
+    pub fn conclusion(&self) -> Option<RecoveryTarget> {
+        let voters = self.others.len() + 1;
+        let complete = self.reports.values().filter(|report| report.knows_end());
+        let ends: Vec<_> = complete.map(ReplicaReport::end).collect();
+        // Every majority that includes this replica must also include a voter that knows the end of
+        // its own log. So more than `voters - majority` of the other voters must know it.
+        let needed = if self.are_changing {
+            self.others.len()
+        } else {
+            (voters - voters / 2).min(self.others.len())
+        };
+        let enough = ends.len() >= needed;
+        if self.reports.len() < self.others.len() {
+            return None;
+        }
+        if !enough {
+            return self.conclusion_for_new_group();
+        }
+        // A log that ends at entry 0 counts as empty: this entry is the same whichever node
+        // initialises the group, so its loss does not matter.
+        Some(RecoveryTarget {
+            term: self.term().max(self.announced_term),
+            end: ends.into_iter().max().flatten().filter(|end| end.index > 0),
+        })
+    }
+
+    /// Whether the group is known to have held entries.
+    pub fn held_entries(&self) -> bool {
+        let held = |one: &ReplicaReport| one.last.is_some_and(|last| last.index > 0);
+        self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
+    }
+
+    /// The voters that have not reported, or do not know how far their own logs reached.
+    pub fn missing(&self) -> Vec<NodeId> {
+        let knows = |node: &NodeId| self.reports.get(node).is_some_and(ReplicaReport::knows_end);
+        let others = self.others.iter().copied();
+        others.filter(|node| !knows(node)).collect()
+    }
+
+    /// A group is new if all logs are empty, none is damaged and no replica has voted.
+    fn conclusion_for_new_group(&self) -> Option<RecoveryTarget> {
+        let unused = |report: &ReplicaReport| {
+            let is_intact = matches!(
+                report.recovery,
+                RecoveryState::Empty | RecoveryState::Complete
+            );
+            report.last.is_none() && report.term == 0 && is_intact
+        };
+        let new = unused(&self.own) && self.reports.values().all(unused);
+        new.then_some(RecoveryTarget { term: 0, end: None })
+    }
+
+    /// Returns the furthest end of the logs that the voters still have. Used only if the user
+    /// accepts that all entries after it are lost.
+    pub fn best_copy(&self) -> Option<RecoveryTarget> {
+        let lasts = self.reports.values().map(|report| report.last);
+        let end = lasts.chain([self.own.last]).max().flatten();
+        let term = self.term().max(self.announced_term);
+        (self.reports.len() == self.others.len()).then_some(RecoveryTarget { term, end })
+    }
+
+    /// The term in which this replica has to make all members voters, if it has to: no member can be elected,
+    /// and none has, or may have had, a longer log. That happens when all logs are empty, when a learner has the
+    /// longest one, or when a damaged one names voters that have left.
+    pub fn term_to_force_voters(&self) -> Option<u64> {
+        let me = self.own.member.node();
+        let is_behind = |(node, report): (&NodeId, &ReplicaReport)| {
+            let wins_tie = report.last == self.own.last && *node < me;
+            report.knows_end() && report.end() <= self.own.last && !wins_tie
+        };
+        let is_best = self.own.recovery == RecoveryState::Complete
+            && self.reports.len() == self.others.len()
+            && self.reports.iter().all(is_behind)
+            && !self.all().any(|candidate| self.can_be_elected(candidate));
+        is_best.then(|| self.term().max(self.own.term).max(self.announced_term) + 1)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &ReplicaReport> {
+        self.reports.values().chain([&self.own])
+    }
+
+    fn can_be_elected(&self, candidate: &ReplicaReport) -> bool {
+        let grants = |voter: &&MemberId| {
+            self.all()
+                .any(|report| report.member == **voter && report.end() <= candidate.last)
+        };
+        let has_majority =
+            |voters: &Vec<MemberId>| voters.iter().filter(grants).count() > voters.len() / 2;
+        let electors = candidate.electors.as_ref();
+        candidate.leads
+            || electors.is_some_and(|configurations| configurations.iter().all(has_majority))
+    }
+}
+
+/// Whether a replica may neither vote nor acknowledge entries until the other voters have reported
+/// where their logs end.
+pub fn needs_reports(recovery: RecoveryState) -> bool {
+    matches!(recovery, RecoveryState::Empty | RecoveryState::Damaged)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The report of a replica that cannot campaign, and whose log ends at `index`.
+    fn report(node: u64, index: Option<u64>, recovery: RecoveryState) -> ReplicaReport {
+        ReplicaReport {
+            member: MemberId(node),
+            term: 2,
+            last: index.map(|index| LogPosition { term: 1, index }),
+            recovery,
+            leads: false,
+            electors: None,
+        }
+    }
+
+    fn forces(own: &ReplicaReport, other: &ReplicaReport) -> Option<u64> {
+        let replica = RecoveringReplica {
+            own: own.clone(),
+            others: vec![other.member.node()],
+            are_changing: true,
+            reports: [(other.member.node(), other.clone())].into(),
+            announced_term: 5,
+        };
+        replica.term_to_force_voters()
+    }
+
+    #[test]
+    fn of_two_equal_logs_only_one_forces_the_voters_in_a_new_term() {
+        let [one, two] = [1, 2].map(|node| report(node, None, RecoveryState::Complete));
+        assert_eq!((forces(&one, &two), forces(&two, &one)), (Some(6), None));
+    }
+
+    #[test]
+    fn a_learner_forces_the_voters_only_if_no_other_member_has_more_or_can_be_elected() {
+        let learner = report(2, Some(9), RecoveryState::Complete);
+        let lost = |index| {
+            let to = LogPosition { term: 1, index };
+            report(1, None, RecoveryState::CatchesUp { to })
+        };
+        assert_eq!(forces(&learner, &lost(9)), Some(6));
+        let behind = report(1, Some(3), RecoveryState::Complete);
+        let voter = ReplicaReport {
+            electors: Some(vec![vec![MemberId(1)]]),
+            ..behind
+        };
+        for other in [lost(10), report(1, None, RecoveryState::Empty), voter] {
+            assert_eq!(forces(&learner, &other), None, "{other:?}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_log_that_names_former_voters_forces_the_present_ones() {
+        let naming = |voters: &[u64]| ReplicaReport {
+            electors: Some(vec![voters.iter().copied().map(MemberId).collect()]),
+            ..report(1, Some(9), RecoveryState::Complete)
+        };
+        let other = report(4, None, RecoveryState::Complete);
+        assert_eq!(forces(&naming(&[1, 2, 3]), &other), Some(6));
+        assert_eq!(forces(&naming(&[1, 2, 4]), &other), None);
+    }
+}

@@ -1,0 +1,300 @@
+//! The replicas of a partition while they move to other nodes (KIP-455).
+//!
+//! A node stays in [`PartitionImage::nodes`] until the partition's leader has ended the move, whatever
+//! happens to the target in between. So a replica that is still a member of the Raft group keeps its log.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::PartitionImage;
+use crate::model::{Bug, NodeId};
+use crate::node::planted_bugs::planted;
+
+/// The low bits of a [`MemberId`] that hold the node's id.
+const NODE_BITS: u32 = 16;
+
+/// The id of a replica in its Raft group. A node that gets a replica again is a new member, so no
+/// earlier membership entry names it, and no earlier vote or acknowledgement counts for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct MemberId(pub u64);
+
+impl MemberId {
+    /// `joined_at` is the index in the metadata log at which the node got the replica, or 0 if it has
+    /// had the replica from the start.
+    pub fn new(node: NodeId, joined_at: u64) -> Self {
+        Self(joined_at << NODE_BITS | node.0)
+    }
+
+    pub fn node(self) -> NodeId {
+        NodeId(self.0 & ((1 << NODE_BITS) - 1))
+    }
+
+    pub fn joined_at(self) -> u64 {
+        self.0 >> NODE_BITS
+    }
+}
+
+impl fmt::Display for MemberId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.joined_at() {
+            0 => write!(f, "{}", self.node()),
+            index => write!(f, "{} (since metadata index {index})", self.node()),
+        }
+    }
+}
+
+/// The nodes that store a partition while no replica moves.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Assignment {
+    /// The preferred leader comes first.
+    pub replicas: Vec<NodeId>,
+    /// See [`PartitionImage::extra_voter`].
+    pub extra_voter: Option<NodeId>,
+}
+
+impl Assignment {
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.replicas.iter().copied().chain(self.extra_voter)
+    }
+}
+
+/// How the replicas of a partition have moved, and how they are moving now.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reassignment {
+    /// The replicas of the target that the partition did not have before the move.
+    pub adding: Vec<NodeId>,
+    /// The replicas that will be removed.
+    pub removing: Vec<NodeId>,
+    /// The extra voters of the original assignment and of earlier targets.
+    pub former_extra_voters: Vec<NodeId>,
+    /// What a cancellation restores. `None` without a move, and during a move of an older version.
+    pub original: Option<Assignment>,
+    /// The metadata log index at which the target was set. It tells a target from an earlier one with
+    /// the same nodes.
+    pub version: u64,
+    /// The nodes that did not have a replica from the start, with the metadata log index at which
+    /// they got it.
+    pub since: BTreeMap<NodeId, u64>,
+    /// The member ids of the nodes in `since`, except those that an older version has added.
+    pub members: BTreeMap<NodeId, MemberId>,
+}
+
+impl Reassignment {
+    pub fn is_active(&self) -> bool {
+        self.original.is_some() || !self.adding.is_empty() || !self.removing.is_empty()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl PartitionImage {
+    /// The nodes that store the partition's log, each once. The replicas come first.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        let extra = self.reassignment.former_extra_voters.iter();
+        let extra = extra.chain(&self.extra_voter);
+        let hidden = extra.filter(|node| !self.replicas.contains(node));
+        self.replicas.iter().chain(hidden).copied()
+    }
+
+    /// The member id of one of [`Self::nodes`].
+    pub fn member(&self, node: NodeId) -> MemberId {
+        let added = self.reassignment.members.get(&node).copied();
+        added.unwrap_or(MemberId::new(node, 0))
+    }
+
+    /// The assignment after the current move.
+    pub fn target(&self) -> Assignment {
+        Assignment {
+            replicas: without(&self.replicas, &self.reassignment.removing),
+            extra_voter: self.extra_voter,
+        }
+    }
+
+    /// The assignment before the current move.
+    pub fn original(&self) -> Assignment {
+        self.reassignment.original.clone().unwrap_or_else(|| {
+            let replicas = without(&self.replicas, &self.reassignment.adding);
+            let extra_voter = self.extra_voter;
+            Assignment {
+                extra_voter: extra_voter
+                    .filter(|node| replicas.len() == 2 && !replicas.contains(node)),
+                replicas,
+            }
+        })
+    }
+
+    /// Whether the target of the current move is the original assignment.
+    pub fn is_move_cancelled(&self) -> bool {
+        self.reassignment.original == Some(self.target())
+    }
+
+    /// Starts a move, or changes its target. `at` is the index in the metadata log.
+    pub fn move_to(&mut self, target: Assignment, at: u64) {
+        let (original, before) = (self.original(), self.nodes().collect::<Vec<_>>());
+        let moves = &mut self.reassignment;
+        for node in target.nodes().filter(|node| !before.contains(node)) {
+            moves.since.insert(node, at);
+            if !planted(Bug::ReturningReplicaVotes) {
+                moves.members.insert(node, MemberId::new(node, at));
+            }
+        }
+        let was_active = moves.is_active();
+        moves.version = at;
+        moves.adding = without(&target.replicas, &original.replicas);
+        moves.removing = without(&self.replicas, &target.replicas);
+        moves.former_extra_voters.extend(self.extra_voter);
+        moves
+            .former_extra_voters
+            .retain(|node| Some(*node) != target.extra_voter);
+        // A new order of the same replicas is no move.
+        if was_active || moves.is_active() || target.extra_voter != self.extra_voter {
+            moves.original = Some(original);
+        }
+        self.replicas = [&target.replicas[..], &moves.removing].concat();
+        self.extra_voter = target.extra_voter;
+    }
+
+    /// [`Self::move_to`] for the entries of older versions. A node that applies them again must get the
+    /// image that other nodes have in their snapshots.
+    pub(super) fn move_without_member_ids(&mut self, target: Assignment, at: u64) {
+        let (before, staying): (Vec<_>, Vec<_>) =
+            (self.nodes().collect(), target.nodes().collect());
+        let original = self.original();
+        let moves = &mut self.reassignment;
+        moves.since.extend(
+            without(&staying, &before)
+                .into_iter()
+                .map(|node| (node, at)),
+        );
+        moves.adding = without(&target.replicas, &original.replicas);
+        moves.removing = without(&before, &staying);
+        self.replicas = [&target.replicas[..], &moves.removing].concat();
+        self.extra_voter = target.extra_voter;
+    }
+
+    /// Ends the move. Called when the members of the Raft group are those of the target.
+    pub fn end_move(&mut self) {
+        let target = self.target();
+        let stays = |node: &NodeId| target.nodes().any(|other| other == *node);
+        let ended = std::mem::take(&mut self.reassignment);
+        self.reassignment
+            .since
+            .extend(ended.since.into_iter().filter(|(node, _)| stays(node)));
+        self.reassignment
+            .members
+            .extend(ended.members.into_iter().filter(|(node, _)| stays(node)));
+        self.replicas = target.replicas;
+    }
+}
+
+fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
+    let left = nodes.iter().filter(|node| !others.contains(node));
+    left.copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn ids(ids: &[u64]) -> Vec<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    fn assignment(replicas: &[u64], extra_voter: Option<u64>) -> Assignment {
+        Assignment {
+            replicas: ids(replicas),
+            extra_voter: extra_voter.map(NodeId),
+        }
+    }
+
+    fn partition(assignment: &Assignment) -> PartitionImage {
+        PartitionImage {
+            replicas: assignment.replicas.clone(),
+            extra_voter: assignment.extra_voter,
+            initialiser: assignment.replicas[0],
+            added_at: 0,
+            reassignment: Reassignment::default(),
+        }
+    }
+
+    fn any_assignment() -> impl Strategy<Value = Assignment> {
+        let order = Just(vec![1, 2, 3, 4, 5]).prop_shuffle();
+        (order, 1..=4_usize).prop_map(|(nodes, count)| {
+            assignment(&nodes[..count], (count == 2).then_some(nodes[2]))
+        })
+    }
+
+    #[test]
+    fn clients_see_the_old_and_the_new_replicas_but_no_extra_voter() {
+        let mut partition = partition(&assignment(&[1, 2], Some(3)));
+        partition.move_to(assignment(&[4, 5], Some(1)), 7);
+        assert_eq!(partition.replicas, ids(&[4, 5, 1, 2]));
+        assert_eq!(partition.reassignment.adding, ids(&[4, 5]));
+        assert_eq!(partition.reassignment.removing, ids(&[1, 2]));
+        assert_eq!(partition.nodes().collect::<Vec<_>>(), ids(&[4, 5, 1, 2, 3]));
+    }
+
+    #[test]
+    fn a_new_order_of_the_replicas_is_no_move() {
+        let mut partition = partition(&assignment(&[1, 2, 3], None));
+        partition.move_to(assignment(&[3, 1, 2], None), 7);
+        assert!(!partition.reassignment.is_active());
+        assert_eq!(partition.replicas, ids(&[3, 1, 2]));
+    }
+
+    #[test]
+    fn a_replica_that_returns_is_a_new_member() {
+        let mut partition = partition(&assignment(&[1], None));
+        for (node, at) in [(2, 7), (1, 9)] {
+            partition.move_to(assignment(&[node], None), at);
+            partition.end_move();
+        }
+        let member = partition.member(NodeId(1));
+        assert_eq!((member.node(), member.joined_at()), (NodeId(1), 9));
+        assert_eq!(partition.reassignment.since, [(NodeId(1), 9)].into());
+    }
+
+    #[test]
+    fn a_move_of_an_older_version_keeps_the_ids_of_its_raft_log() {
+        let mut partition = partition(&assignment(&[1, 2], Some(3)));
+        partition.move_without_member_ids(assignment(&[4, 2], Some(1)), 7);
+        assert_eq!(partition.member(NodeId(4)), MemberId(4));
+        let stored = r#"{"adding":[4],"removing":[3],"since":{"4":7}}"#;
+        assert_eq!(
+            partition.reassignment,
+            serde_json::from_str(stored).unwrap()
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn no_member_leaves_during_a_move_and_a_cancellation_restores_the_original(
+            original in any_assignment(),
+            targets in prop::collection::vec(any_assignment(), 1..5),
+        ) {
+            let mut partition = partition(&original);
+            let members = |partition: &PartitionImage| -> Vec<MemberId> {
+                partition.nodes().map(|node| partition.member(node)).collect()
+            };
+            for (at, target) in (1..).zip(targets) {
+                let before = members(&partition);
+                partition.move_to(target.clone(), at);
+                prop_assume!(partition.reassignment.is_active());
+                let after = members(&partition);
+                prop_assert!(before.iter().all(|member| after.contains(member)));
+                prop_assert_eq!(after.len(), std::collections::BTreeSet::from_iter(&after).len());
+                prop_assert_eq!(partition.target(), target);
+            }
+            partition.move_to(partition.original(), 9);
+            partition.end_move();
+            prop_assert_eq!(partition, self::partition(&original));
+        }
+    }
+}

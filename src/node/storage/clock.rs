@@ -1,0 +1,17 @@
+//! Entries with the leader's time, by which producers expire.
+
+use bytes::Bytes;
+
+/// Begins the data of a clock entry. The data is shorter than any record batch.
+const TAG: [u8; 4] = *b"time";
+
+/// The data of a clock entry. `now_ms` counts from the Unix epoch.
+pub fn encode_clock(now_ms: i64) -> Bytes {
+    Bytes::from([&TAG[..], &now_ms.to_be_bytes()].concat())
+}
+
+/// The time in the data of an entry. `None` if the entry has other data.
+pub fn decode_clock(data: &[u8]) -> Option<i64> {
+    let time = data.strip_prefix(&TAG)?;
+    time.try_into().ok().map(i64::from_be_bytes)
+}

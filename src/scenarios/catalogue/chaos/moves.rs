@@ -1,0 +1,76 @@
+//! The moves of a round: away, then back, elsewhere or cancelled, while the round's faults last.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use rand::Rng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+
+use crate::model::NodeId;
+use crate::scenarios::runner::{Mover, Placement};
+
+/// Number of partitions that move in a round.
+const PARTITIONS: usize = 3;
+/// Number of requests for each of them.
+const REQUESTS: usize = 4;
+/// Time before a request, in ms. A move without faults takes about half of the longest one, so a request
+/// can meet it in any step.
+const PAUSE: Range<u64> = 0..900;
+const MOST_REPLICAS: usize = 3;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TimedMove {
+    /// Since the answer to the previous request for this partition.
+    pause: Duration,
+    broker: NodeId,
+    target: Placement,
+    request: MoveRequest,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum MoveRequest {
+    Start,
+    Cancel,
+}
+
+/// The requests for each partition that moves. `home` has the replicas that all partitions have now.
+pub fn draw(rng: &mut StdRng, nodes: &[NodeId], home: &[Placement]) -> Vec<Vec<TimedMove>> {
+    let partitions = home.choose_multiple(rng, PARTITIONS);
+    let requests = |home| {
+        (0..REQUESTS)
+            .map(|number| draw_one(rng, nodes, home, number))
+            .collect()
+    };
+    partitions.map(requests).collect()
+}
+
+fn draw_one(rng: &mut StdRng, nodes: &[NodeId], home: &Placement, number: usize) -> TimedMove {
+    let count = rng.random_range(1..=MOST_REPLICAS);
+    let elsewhere: Vec<NodeId> = nodes.choose_multiple(rng, count).copied().collect();
+    let (request, target) = match rng.random_range(0..3) {
+        0 if number % 2 == 1 => (MoveRequest::Cancel, home.clone()),
+        1 if number % 2 == 1 => (MoveRequest::Start, home.clone()),
+        _ => (MoveRequest::Start, home.on(&elsewhere)),
+    };
+    TimedMove {
+        pause: Duration::from_millis(rng.random_range(PAUSE)),
+        broker: nodes[rng.random_range(0..nodes.len())],
+        target,
+        request,
+    }
+}
+
+/// Sends the requests. Any of them may fail: a fault may hit the broker, or a move may be over already.
+pub async fn request(mover: &Mover, moves: &[Vec<TimedMove>]) {
+    let partitions = moves.iter().map(async |requests| {
+        for timed in requests {
+            tokio::time::sleep(timed.pause).await;
+            let _any_result = match timed.request {
+                MoveRequest::Start => mover.start(timed.broker, &timed.target).await,
+                MoveRequest::Cancel => mover.cancel(timed.broker, &timed.target).await,
+            };
+        }
+    });
+    futures::future::join_all(partitions).await;
+}

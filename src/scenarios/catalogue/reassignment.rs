@@ -1,0 +1,109 @@
+//! `reassignment`: moves replicas away and back under load, with a kill and a cancellation.
+//!
+//! The clients must be served during every move, and no acked record may be lost.
+
+use std::time::Duration;
+
+use super::{SLOW_BY, load_orders};
+use crate::model::NodeId;
+use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::history::Phase;
+use crate::scenarios::runner::{Placement, ScenarioRun};
+use crate::scenarios::workload::LoadProfile;
+
+/// How long the only complete replica stays down. The others could elect a leader several times meanwhile.
+const DOWN_FOR: Duration = Duration::from_secs(1);
+/// How often the scenario tries to meet the last step of a move, which lasts a tenth of a second.
+const CANCELLATIONS: usize = 5;
+
+pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+    run.moves_replicas = true;
+    let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
+    let home = run.placements(&[&orders.name]).await?;
+    let nodes = run.nodes();
+
+    run.phase(Phase::During, true);
+    for replicas in [&nodes[..1], &nodes[1..2], &nodes[..2]] {
+        run.step(&format!(
+            "moving every partition to {} of the nodes",
+            replicas.len()
+        ));
+        run.move_replicas(nodes[0], &all_on(&home, replicas))
+            .await?;
+    }
+    run.move_replicas(nodes[0], &home).await?;
+    move_back_to_a_node_that_was_down(run, &home).await?;
+    cancel_after_the_voters_have_left(run, &home[0]).await?;
+    run.acks("load after the last move").await?;
+
+    run.finish().await
+}
+
+fn all_on(partitions: &[Placement], replicas: &[NodeId]) -> Vec<Placement> {
+    partitions
+        .iter()
+        .map(|partition| partition.on(replicas))
+        .collect()
+}
+
+/// A node is down while its replicas are removed and added again. It returns with its old logs, the other
+/// new replicas are still empty, and the only complete one is down. So no leader may be elected.
+async fn move_back_to_a_node_that_was_down(
+    run: &mut ScenarioRun,
+    home: &[Placement],
+) -> Result<(), ScenarioError> {
+    let nodes = run.nodes();
+    let (complete, stale) = (nodes[0], nodes[1]);
+    run.step(&format!(
+        "moving every partition to {complete} while {stale} is down"
+    ));
+    let stale_kill = run.nemesis()?.kill(&[stale]).await?;
+    run.move_replicas(complete, &all_on(home, &[complete]))
+        .await?;
+    run.acks("load on one replica").await?;
+
+    run.step(&format!("moving them back, and killing {complete}"));
+    let _exception = run.except_gaps("the only complete replica is slow, and then down");
+    let mut slow_links = Vec::new();
+    for node in run.others(&[complete, stale]) {
+        slow_links.push(run.nemesis()?.slow(complete, node, SLOW_BY).await?);
+    }
+    run.start_moves(complete, home).await?;
+    let kill = run.nemesis()?.kill(&[complete]).await?;
+    for link in slow_links {
+        run.nemesis()?.end_early(link).await?;
+    }
+    run.end(stale_kill).await?;
+    run.until_after(run.now(), DOWN_FOR).await?;
+    run.end(kill).await?;
+    run.expect_in_time(run.moves_end(complete, home).await)
+}
+
+/// Cancels a move in its last step, when the Raft group has lost the replicas that the metadata still lists.
+async fn cancel_after_the_voters_have_left(
+    run: &ScenarioRun,
+    home: &Placement,
+) -> Result<(), ScenarioError> {
+    run.step("cancelling a move in its last step");
+    let (mover, node) = (run.mover(), home.replicas[0]);
+    let home = std::slice::from_ref(home);
+    for _ in 0..CANCELLATIONS {
+        run.start_moves(node, &all_on(home, &[node])).await?;
+        until("the other voters leave", run.limit(), async || {
+            let voters = run.voters(node, &home[0]).await?;
+            (voters == [node])
+                .then_some(())
+                .ok_or_else(|| format!("the voters are {voters:?}"))
+        })
+        .await?;
+        if mover.cancel(node, &home[0]).await.is_ok() {
+            return run.expect_in_time(run.moves_end(node, home).await);
+        }
+        run.move_replicas(node, home).await?;
+    }
+    run.not_observed(
+        "a cancellation restores the replicas",
+        String::from("each move had ended already"),
+    );
+    Ok(())
+}

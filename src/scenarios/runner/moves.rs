@@ -1,0 +1,175 @@
+//! Moves the replicas of partitions to other nodes (KIP-455).
+
+use std::time::Duration;
+
+use super::conditions::node_status;
+use super::scenario_run::ScenarioRun;
+use crate::client::admin::{Admin, ClusterView};
+use crate::model::NodeId;
+use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::workload::Brokers;
+
+/// The replicas of a partition, as they are or as they shall be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Placement {
+    pub topic: String,
+    pub partition: u32,
+    pub replicas: Vec<NodeId>,
+}
+
+impl Placement {
+    pub fn on(&self, replicas: &[NodeId]) -> Self {
+        Self {
+            replicas: replicas.to_vec(),
+            ..self.clone()
+        }
+    }
+
+    fn check(&self, node: NodeId, view: &ClusterView) -> Result<(), String> {
+        let seen = view
+            .topic(&self.topic)
+            .and_then(|topic| topic.partition(self.partition));
+        let seen = seen.ok_or_else(|| format!("{node} does not list {}", self.topic))?;
+        let is_in_sync = self
+            .replicas
+            .iter()
+            .all(|replica| seen.isr.contains(replica));
+        if seen.replicas == self.replicas && is_in_sync && seen.leader.is_some() {
+            return Ok(());
+        }
+        Err(format!(
+            "{node} describes {} with {seen:?}, not on {:?}",
+            self.topic, self.replicas
+        ))
+    }
+}
+
+/// Sends requests about moves, also while the scenario injects faults.
+#[derive(Debug, Clone)]
+pub struct Mover {
+    brokers: Brokers,
+    timeout: Duration,
+}
+
+impl Mover {
+    /// Asks a broker to move a partition. Returns when the target is stored.
+    pub async fn start(&self, broker: NodeId, target: &Placement) -> Result<(), String> {
+        self.reassign(broker, target, Some(&target.replicas)).await
+    }
+
+    /// Fails if the move has ended.
+    pub async fn cancel(&self, broker: NodeId, partition: &Placement) -> Result<(), String> {
+        self.reassign(broker, partition, None).await
+    }
+
+    async fn reassign(
+        &self,
+        broker: NodeId,
+        partition: &Placement,
+        replicas: Option<&[NodeId]>,
+    ) -> Result<(), String> {
+        let admin = self.connect(broker).await?;
+        let sent = admin
+            .reassign(&partition.topic, partition.partition, replicas)
+            .await;
+        sent.map_err(|error| error.to_string())
+    }
+
+    async fn connect(&self, broker: NodeId) -> Result<Admin, String> {
+        let admin = Admin::connect(self.brokers[&broker], self.timeout).await;
+        admin.map_err(|error| error.to_string())
+    }
+}
+
+impl ScenarioRun {
+    pub fn mover(&self) -> Mover {
+        Mover {
+            brokers: self.context.brokers.clone(),
+            timeout: self.timeout(),
+        }
+    }
+
+    /// The current replicas of each partition of these topics.
+    pub async fn placements(&self, topics: &[&str]) -> Result<Vec<Placement>, ScenarioError> {
+        let views = until(
+            "every node reports its metadata",
+            self.limit(),
+            async || self.views_of(Some(topics)).await,
+        );
+        let (_, view) = views.await?.swap_remove(0);
+        let placements = view.topics.iter().flat_map(|topic| {
+            (0..)
+                .zip(&topic.partitions)
+                .map(|(partition, seen)| Placement {
+                    topic: topic.name.clone(),
+                    partition,
+                    replicas: seen.replicas.clone(),
+                })
+        });
+        Ok(placements.collect())
+    }
+
+    /// The voters of a partition's Raft group, according to a node's log.
+    pub async fn voters(&self, node: NodeId, of: &Placement) -> Result<Vec<NodeId>, String> {
+        let mut replicas = node_status(node, self.cluster.metrics[&node])
+            .await?
+            .partitions
+            .into_iter();
+        let replica =
+            replicas.find(|replica| replica.topic == of.topic && replica.partition == of.partition);
+        Ok(replica
+            .ok_or_else(|| format!("{node} has no replica of {}", of.topic))?
+            .voters)
+    }
+
+    /// Asks a broker for these moves. Returns when their targets are stored.
+    pub async fn start_moves(
+        &self,
+        broker: NodeId,
+        targets: &[Placement],
+    ) -> Result<(), ScenarioError> {
+        let mover = self.mover();
+        let starts = targets.iter().map(|target| {
+            until("a move begins", self.limit(), async || {
+                mover.start(broker, target).await
+            })
+        });
+        futures::future::try_join_all(starts).await.map(drop)
+    }
+
+    /// Waits until a broker lists no move, and describes the partitions with these replicas, all in sync.
+    pub async fn moves_end(
+        &self,
+        broker: NodeId,
+        targets: &[Placement],
+    ) -> Result<(), ScenarioError> {
+        self.step("waiting until the replicas have moved");
+        until("the replicas have moved", self.limit(), async || {
+            let admin = self.mover().connect(broker).await?;
+            let moving = admin
+                .reassignments()
+                .await
+                .map_err(|error| error.to_string())?;
+            if !moving.is_empty() {
+                return Err(format!("{broker} lists moves of {}", moving.join(", ")));
+            }
+            let view = admin
+                .metadata(None)
+                .await
+                .map_err(|error| error.to_string())?;
+            targets
+                .iter()
+                .try_for_each(|target| target.check(broker, &view))
+        })
+        .await
+    }
+
+    pub async fn move_replicas(
+        &self,
+        broker: NodeId,
+        targets: &[Placement],
+    ) -> Result<(), ScenarioError> {
+        self.start_moves(broker, targets).await?;
+        self.moves_end(broker, targets).await
+    }
+}

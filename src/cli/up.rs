@@ -404,6 +404,7 @@ mod tests {
             nodes: Vec::new(),
             faults: Vec::new(),
             leaderless_partitions: Vec::new(),
+            retries: Vec::new(),
             direct: false,
             ephemeral: false,
             supervisor_pid: 1,

@@ -120,6 +120,8 @@ pub enum Bug {
     ReturningReplicaVotes,
     /// A cancellation restores the replicas in the metadata, but not the voters of the Raft group.
     CancelledMoveLosesVoters,
+    /// A transaction never ends if one of its topics is created again with fewer partitions.
+    MarkerForDeletedPartition,
 }
 
 impl Bug {

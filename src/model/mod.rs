@@ -29,5 +29,6 @@ pub use report::{NodeExit, NodeReport};
 pub use seal::{SealError, seal, unseal};
 pub use settings::{SettingError, Settings, SyncMode};
 pub use status::{
-    LinkStatus, MetadataStatus, NodeStatus, PartitionStatus, ReplicaRole, StuckReplica,
+    LastingRetry, LinkStatus, MetadataStatus, NodeStatus, PartitionStatus, ReplicaRole,
+    StuckReplica,
 };

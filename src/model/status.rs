@@ -1,5 +1,7 @@
 //! The response of a node's `GET /status`, for the `status` command, the dashboard and tests.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::{BootId, ClusterId, NodeId, TopicId};
@@ -38,6 +40,36 @@ pub struct NodeStatus {
     /// Replicas on this node that may lack entries and have no leader to fetch them from.
     #[serde(default)]
     pub stuck: Vec<StuckReplica>,
+    #[serde(default)]
+    pub retries: Vec<LastingRetry>,
+}
+
+/// Work that a node has retried for some seconds without success.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastingRetry {
+    pub node: NodeId,
+    /// For example `move the replicas of orders/0`.
+    pub what: String,
+    /// The last failure.
+    pub why: String,
+    /// Since the first failure.
+    pub for_ms: u64,
+}
+
+impl fmt::Display for LastingRetry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            node,
+            what,
+            why,
+            for_ms,
+        } = self;
+        write!(
+            f,
+            "{node} has tried for {} s to {what}: {why}",
+            for_ms / 1000
+        )
+    }
 }
 
 /// A replica that may have lost entries, in a Raft group that cannot elect a leader.

@@ -20,6 +20,7 @@ mod planted_bugs;
 mod raft;
 mod report;
 mod requests;
+mod retry;
 mod search;
 mod shutdown;
 mod start;

@@ -22,12 +22,12 @@ use super::link::Links;
 use super::metadata::{MemberId, MetadataApplier};
 use super::partition::{CompactionThread, NodeContext};
 use super::planted_bugs;
-use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes};
+use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes, is_only_copy};
 use super::report::report;
 use super::requests::PeerRequestRouter;
 use super::search::{self, Search};
 use super::shutdown::{self, HasParent, ShutdownRequest};
-use super::storage::{LogKind, Storage, StorageError, StorageOptions};
+use super::storage::{DamagedLog, KeptRecords, LogKind, Storage, StorageError, StorageOptions};
 use crate::model::{BootId, GroupId, NodeExit, NodeId, NodeReport, NodeSpec};
 use crate::ports;
 
@@ -373,15 +373,29 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
         sync: spec.settings.sync(),
         wal_bytes: spec.settings.wal_bytes(),
         segment_bytes: spec.settings.segment_bytes(),
+        is_only_copy,
     };
     let (storage, damage) =
         Storage::open(&spec.data_dir, options).map_err(|error| FatalError::storage(&error))?;
-    for found in &damage {
-        let (group, what, kept) = (found.group, &found.what, found.kept_up_to);
-        tracing::error!(%group, what, kept, "the end of a damaged log was dropped");
-        let text = format!(
-            "the log of {group} is damaged from offset {kept} on; other replicas supply the rest"
-        );
+    for DamagedLog { group, what, kept } in &damage {
+        tracing::error!(%group, what, ?kept, "a part of a damaged log was dropped");
+        let text = match kept {
+            KeptRecords::Before(offset) => {
+                format!(
+                    "the log of {group} is damaged from offset {offset} on; other replicas, if any, supply the rest"
+                )
+            }
+            KeptRecords::AllBut(gaps) => {
+                let gaps: Vec<_> = gaps
+                    .iter()
+                    .map(|gap| format!("{} to {}", gap.start, gap.end - 1))
+                    .collect();
+                format!(
+                    "the only replica of {group} is damaged; the records at offsets {} are lost",
+                    gaps.join(", ")
+                )
+            }
+        };
         report(&NodeReport::Notice { text });
     }
     Ok(storage)

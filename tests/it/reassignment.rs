@@ -174,7 +174,10 @@ async fn a_damaged_replica_recovers_although_its_log_names_former_voters() {
     let cluster = moved_to(&[one]).await;
     let data = cluster.node(one).await.data_dir;
     cluster.down().await;
-    for group in std::fs::read_dir(format!("{data}/groups")).unwrap().flatten() {
+    for group in std::fs::read_dir(format!("{data}/groups"))
+        .unwrap()
+        .flatten()
+    {
         let files = std::fs::read_dir(group.path()).unwrap().flatten();
         let segments =
             files.filter(|file| file.path().extension().is_some_and(|kind| kind == "log"));

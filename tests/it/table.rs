@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 60] = [
+const TABLE: [Row; 61] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 2),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -81,6 +81,7 @@ const TABLE: [Row; 60] = [
     Row("retention-too-early", "retention", Invariant::AckedIsDurable, 1),
     Row("returning-replica-votes", "reassignment", Invariant::AckedIsDurable, 1),
     Row("cancelled-move-loses-voters", "reassignment", Invariant::Expectations, 1),
+    Row("marker-for-deleted-partition", "chaos", Invariant::Expectations, 1),
     Row("open-transaction-forgotten", "transactions", Invariant::ReadCommitted, 1),
     Row("last-stable-offset-ignored", "transactions", Invariant::ReadCommitted, 1),
     Row("torn-read", "transactions", Invariant::Order, 1),

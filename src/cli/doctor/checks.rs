@@ -122,8 +122,8 @@ fn containers() -> Finding {
     Finding::good("containers", text)
 }
 
-/// All nodes that exited unexpectedly and all partitions without a leader, in all running clusters
-/// of this user.
+/// All nodes that exited unexpectedly, all partitions without a leader and all lasting retries, in all
+/// running clusters of this user.
 pub async fn outages(user_dirs: &UserDirs) -> Vec<Finding> {
     let mut findings = Vec::new();
     // If the clusters cannot be listed, the check for leftovers reports the error.
@@ -151,16 +151,23 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
         let text = format!("{} of cluster {cluster} died: {how}", node.name);
         Finding::good("nodes", text).fix(Severity::Poor, fix)
     });
+    let (start, logs) = (
+        command(cluster, "start all"),
+        command(cluster, "logs --errors"),
+    );
+    let fix = format!("{start} starts replicas that are down; {logs} shows errors");
     let leaderless = status.leaderless_partitions.iter().map(|partition| {
-        let (start, logs) = (
-            command(cluster, "start all"),
-            command(cluster, "logs --errors"),
+        let fix = format!(
+            "{fix}; {} shows what lost disks have cost",
+            command(cluster, "repair")
         );
-        let fix = format!("{start} starts replicas that are down; {logs} shows errors");
         let text = format!("cluster {cluster} has no leader for {partition}");
         Finding::good("partitions", text).fix(Severity::Poor, fix)
     });
-    died.chain(leaderless).collect()
+    let retries = status.retries.iter().map(|retry| {
+        Finding::good("retries", format!("in cluster {cluster}, {retry}")).fix(Severity::Poor, &fix)
+    });
+    died.chain(leaderless).chain(retries).collect()
 }
 
 /// The directories that contain clusters: the default one, the temporary one, and those of

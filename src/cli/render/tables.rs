@@ -43,6 +43,11 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
     parts.extend(waiting);
     let leaderless = status.leaderless_partitions.iter();
     parts.extend(leaderless.map(|it| format!("{} {it}", style.red("no leader:"))));
+    let retries = status
+        .retries
+        .iter()
+        .map(|retry| escape(&retry.to_string()).to_string());
+    parts.extend(retries.map(|retry| format!("{} {retry}", style.yellow("retrying:"))));
     let dead = status.nodes.iter().filter(|node| node.died);
     parts.extend(dead.map(|node| death(&status.cluster, node, style)));
     parts.join("\n")

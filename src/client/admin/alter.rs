@@ -4,22 +4,29 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest,
-    IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, DeleteRecordsRequest,
+    DeleteTopicsRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use super::configs::TOPIC;
 use super::{Admin, topic_name};
+use crate::client::api::InVersion;
 use crate::client::error::CallError;
-use crate::model::NodeId;
+use crate::model::{NodeId, TopicId};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+/// The first version of DeleteTopics with topic ids.
+const DELETES_BY_ID: i16 = 6;
 
 impl Admin {
     /// Changes configs of a topic. A config without a value gets the broker's default.
@@ -49,6 +56,40 @@ impl Admin {
             .with_timeout_ms(self.timeout_ms());
         let created = self.only(self.call(request).await?.results)?;
         self.check(created.error_code, created.error_message.as_ref())
+    }
+
+    /// Deletes the records of a partition before `offset`. Brokers other than the leader return an error.
+    pub async fn delete_records(
+        &self,
+        topic: &str,
+        partition: u32,
+        offset: i64,
+    ) -> Result<(), CallError> {
+        let partition = DeleteRecordsPartition::default()
+            .with_partition_index(partition.cast_signed())
+            .with_offset(offset);
+        let topic = DeleteRecordsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![partition]);
+        let request = DeleteRecordsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(self.timeout_ms());
+        let topic = self.only(self.call(request).await?.topics)?;
+        self.check(self.only(topic.partitions)?.error_code, None)
+    }
+
+    /// Deletes a topic by its id (KIP-516), so that a late request cannot hit a new topic of that name.
+    pub async fn delete_topic_id(&self, id: TopicId) -> Result<(), CallError> {
+        let request = DeleteTopicsRequest::default()
+            .with_topics(vec![
+                DeleteTopicState::default()
+                    .with_name(None)
+                    .with_topic_id(id.0),
+            ])
+            .with_timeout_ms(self.timeout_ms());
+        let version = DELETES_BY_ID;
+        let deleted = self.only(self.call(InVersion { version, request }).await?.responses)?;
+        self.check(deleted.error_code, deleted.error_message.as_ref())
     }
 
     /// Starts to move the replicas of a partition to these nodes (KIP-455). `None` cancels a move.

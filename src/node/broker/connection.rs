@@ -5,8 +5,8 @@
 //!            (waits for memory)
 //! ```
 //! Produce requests ([`Pipelining::Pipelined`]) run concurrently, all others one after the other.
-//! Requests start in arrival order, and [`FrameHandler::start`] enqueues appends before it returns,
-//! so appends run in arrival order too. The socket is also read while a request runs, so that a
+//! Requests start in arrival order, and [`AppendOrder`] keeps their appends in
+//! that order. The socket is also read while a request runs, so that a
 //! disconnect ends a long poll. The Kafka APIs are in `dispatch`.
 
 use std::net::SocketAddr;
@@ -21,6 +21,7 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use super::append_order::AppendOrder;
 use super::frame_buffer::{FrameBuffer, FrameTooLarge};
 use super::limits::{Limits, MemoryBudget, MemoryPermit};
 use super::response_queue::{EncodedResponse, ResponseQueue};
@@ -50,9 +51,14 @@ pub trait FrameHandler: Send + Sync + 'static {
 
     fn pipelining(&self, frame: &[u8]) -> Pipelining;
 
-    /// Starts a request. Enqueues its appends before it returns the future, so that the appends of
-    /// a connection stay in arrival order. An error closes the connection.
-    fn start(&self, client: SocketAddr, frame: Bytes) -> Result<BoxFuture<'static, Reply>, String>;
+    /// Starts a request. Enqueues its appends before it returns the future, or in its turn in `order`. An
+    /// error closes the connection.
+    fn start(
+        &self,
+        client: SocketAddr,
+        frame: Bytes,
+        order: &mut AppendOrder,
+    ) -> Result<BoxFuture<'static, Reply>, String>;
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -127,6 +133,7 @@ struct Connection<'a, S> {
     memory: MemoryRequest,
     in_flight: FuturesOrdered<InFlightRequest>,
     pipelining: Pipelining,
+    order: AppendOrder,
     responses: ResponseQueue,
     has_valid_request: bool,
     /// Set when no more requests may start. In-flight requests still get their responses.
@@ -160,6 +167,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
             memory: MemoryRequest::None,
             in_flight: FuturesOrdered::new(),
             pipelining: Pipelining::Exclusive,
+            order: AppendOrder::default(),
             responses: ResponseQueue::default(),
             has_valid_request: false,
             ending: None,
@@ -271,7 +279,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         let reply = self
             .shared
             .service
-            .start(self.client, frame)
+            .start(self.client, frame, &mut self.order)
             .map_err(CloseReason::Rejected)?;
         self.has_valid_request = true;
         self.pipelining = pipelining;

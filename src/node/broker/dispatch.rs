@@ -10,6 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestKind, ResponseKind};
 
+use super::append_order::AppendOrder;
 use super::connection::{FrameHandler, Pipelining, Reply};
 use super::handlers::produce::PendingProduce;
 use super::handlers::{
@@ -61,7 +62,12 @@ impl FrameHandler for Dispatcher {
         }
     }
 
-    fn start(&self, client: SocketAddr, frame: Bytes) -> Result<BoxFuture<'static, Reply>, String> {
+    fn start(
+        &self,
+        client: SocketAddr,
+        frame: Bytes,
+        order: &mut AppendOrder,
+    ) -> Result<BoxFuture<'static, Reply>, String> {
         let task = RequestTask {
             context: Arc::clone(&self.context),
             groups: self.groups.clone(),
@@ -70,7 +76,7 @@ impl FrameHandler for Dispatcher {
         };
         self.context.stats.bytes_in.add(frame.len() as u64);
         match frame::decode_request(frame) {
-            Ok(request) => Ok(task.begin(request)),
+            Ok(request) => Ok(task.begin(request, order)),
             Err(FrameError::UnsupportedVersion(head)) if is_api_versions(head) => {
                 Ok(async move { task.too_new(head) }.boxed())
             }
@@ -99,14 +105,14 @@ struct RequestTask {
 }
 
 impl RequestTask {
-    fn begin(self, request: Request) -> BoxFuture<'static, Reply> {
+    fn begin(self, request: Request, order: &mut AppendOrder) -> BoxFuture<'static, Reply> {
         let Request {
             head,
             client_id,
             body,
         } = request;
         match body {
-            RequestKind::Produce(body) => self.produce(head, client_id.as_deref(), body),
+            RequestKind::Produce(body) => self.produce((head, client_id.as_deref()), body, order),
             RequestKind::Fetch(body) => async move {
                 let (response, memory) = fetch::handle(&self.context, head.api_version, body).await;
                 self.respond(head, &ResponseKind::Fetch(response), memory)
@@ -123,25 +129,31 @@ impl RequestTask {
         }
     }
 
-    /// Enqueues the appends before it returns the future, so that they stay in request order. The
-    /// appends of a transaction are enqueued later, but no other request runs meanwhile.
+    /// Enqueues the appends before it returns the future, unless the request has to wait: for its transaction
+    /// coordinator, for the decompression of its batches, or for an earlier request.
     fn produce(
         self,
-        head: RequestHead,
-        client_id: Option<&str>,
+        (head, client_id): (RequestHead, Option<&str>),
         body: ProduceRequest,
+        order: &mut AppendOrder,
     ) -> BoxFuture<'static, Reply> {
-        let version = head.api_version;
-        if body.transactional_id.is_none() {
-            let client = (version, client_id);
-            let started = produce::start(&self.context, client, body, HashMap::new());
+        let (version, is_compressed) = (head.api_version, produce::is_compressed(&body));
+        if body.transactional_id.is_none() && !is_compressed && order.is_clear() {
+            let checked = produce::validate(&self.context, version, body);
+            let started = produce::start(&self.context, client_id, checked, HashMap::new());
             return self.finish_produce(head, started).boxed();
         }
-        let client_id = client_id.map(str::to_owned);
+        let (client_id, turn) = (client_id.map(str::to_owned), order.next_turn());
         async move {
-            let cx = &self.context;
-            let guards = produce::verify(cx, version, &body).await;
-            let started = produce::start(cx, (version, client_id.as_deref()), body, guards);
+            let (cx, turn) = (&self.context, turn.await);
+            let checked = if is_compressed {
+                produce::validate_in_thread(cx, version, body).await
+            } else {
+                produce::validate(cx, version, body)
+            };
+            let guards = produce::verify(cx, version, &checked.request).await;
+            let started = produce::start(cx, client_id.as_deref(), checked, guards);
+            drop(turn);
             self.finish_produce(head, started).await
         }
         .boxed()

@@ -9,6 +9,7 @@
 //! Handlers read metadata and leaders from this node's [`Cluster`]. They wait for a majority only
 //! if a request changes something, and for DescribeConfigs.
 
+mod append_order;
 mod connection;
 mod dispatch;
 mod frame_buffer;

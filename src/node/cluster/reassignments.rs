@@ -26,6 +26,7 @@ use crate::node::leadership::{move_partition, next_candidate};
 use crate::node::metadata::{Assignment, Command, MemberId, Outcome, PartitionImage};
 use crate::node::planted_bugs::planted;
 use crate::node::raft::{Members, MembershipChange, RaftGroup};
+use crate::node::retry::Retry;
 
 /// Pause before the next attempt if a step is not possible yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -114,7 +115,7 @@ fn next_step(partition: &PartitionImage, members: &Members, me: NodeId) -> Step 
 }
 
 /// The nodes that must have caught up before the voters change or the move ends: all of the target.
-/// `None` if one of them is down.
+/// The error is one of them that is down.
 ///
 /// A cancellation deletes no original replica, and a move is often cancelled because a node is down. So it
 /// goes on without a minority of the original voters.
@@ -122,13 +123,16 @@ fn required_nodes(
     partition: &PartitionImage,
     members: &Members,
     is_up: impl Fn(NodeId) -> bool,
-) -> Option<Vec<NodeId>> {
+) -> Result<Vec<NodeId>, NodeId> {
     let (up, down): (Vec<_>, Vec<_>) = partition.target().nodes().partition(|node| is_up(*node));
     let are_voters = down
         .iter()
         .all(|node| members.voters.contains(&partition.member(*node)));
-    (down.is_empty() || (partition.is_move_cancelled() && are_voters && down.len() < up.len()))
-        .then_some(up)
+    let can_go_on = partition.is_move_cancelled() && are_voters && down.len() < up.len();
+    match down.first() {
+        Some(node) if !can_go_on => Err(*node),
+        _ => Ok(up),
+    }
 }
 
 fn target_members(partition: &PartitionImage) -> BTreeSet<MemberId> {
@@ -192,23 +196,31 @@ impl Cluster {
                     .partition(id)
                     .is_some_and(|partition| !is_settled(partition, &led.members()))
             };
+            let mut retry = Retry::default();
             while led.status().leads && has_work() {
-                cluster.take_step(&led).await;
+                match cluster.take_step(&led).await {
+                    Ok(()) => retry.end(),
+                    Err(why) => retry.failed("move the replicas", id, why),
+                }
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             moving.lock().expect("no holder panics").remove(&id);
         });
     }
 
-    /// Takes the next step of a move. Returns `None` if it is not possible yet.
-    async fn take_step(&self, group: &Arc<RaftGroup>) -> Option<()> {
+    /// Takes the next step of a move. An error says why it is not possible yet.
+    async fn take_step(&self, group: &Arc<RaftGroup>) -> Result<(), String> {
         // This node leads in `term` before and after it reads the newest target. So no other leader has
         // acted on a later one.
-        let term = Some(group.status()).filter(|status| status.leads)?.term;
-        self.read_barrier().await.ok()?;
+        let status = Some(group.status()).filter(|status| status.leads);
+        let term = status.ok_or("this node is not the leader")?.term;
+        self.read_barrier()
+            .await
+            .map_err(|_| "no majority confirms the metadata")?;
         let image = self.image();
-        let partition = image.partition(group.id())?;
-        let members = group.committed_members(term).await?;
+        let partition = image.partition(group.id()).ok_or("the topic was deleted")?;
+        let members = group.committed_members(term).await;
+        let members = members.ok_or("no majority confirms the members of the group")?;
         let step = if planted(Bug::CancelledMoveLosesVoters)
             && (partition.is_move_cancelled() || !partition.reassignment.is_active())
         {
@@ -221,10 +233,13 @@ impl Cluster {
             Step::Change(MembershipChange::AddLearners(_) | MembershipChange::RemoveLearners(_))
         ) {
             let is_up = |node| self.context.peers.borrow().reaches(group.me(), node);
-            let mut required = required_nodes(partition, &members, is_up)?;
+            let mut required = required_nodes(partition, &members, is_up)
+                .map_err(|down| format!("{down} is down"))?;
             // Nodes that are not learners yet get no entries.
             required.retain(|node| members.contains(partition.member(*node)));
-            group.catch_up(&required).await.then_some(())?;
+            if !group.catch_up(&required).await {
+                return Err(String::from("a replica has not caught up"));
+            }
         }
         match step {
             Step::Change(change) => group.change_members(&members, &change, term).await,
@@ -233,35 +248,37 @@ impl Cluster {
                 self.end_move(group.id(), partition.reassignment.version)
                     .await
             }
-            Step::End => {}
+            Step::End => Ok(()),
         }
-        Some(())
     }
 
     /// Transfers leadership to a replica that stays. The extra voter does not count as one.
-    async fn leave(&self, group: &Arc<RaftGroup>, target: &[NodeId]) {
+    async fn leave(&self, group: &Arc<RaftGroup>, target: &[NodeId]) -> Result<(), String> {
         let peers = self.context.peers.borrow().clone();
         let removed = group
             .voters()
             .iter()
             .filter(|node| !target.contains(node))
             .collect::<Vec<_>>();
-        if let Some(to) = next_candidate(group, &peers, &removed) {
-            move_partition(group, to, TRANSFER_TIMEOUT).await;
+        let to = next_candidate(group, &peers, &removed).ok_or("no new replica can lead")?;
+        move_partition(group, to, TRANSFER_TIMEOUT).await;
+        if group.status().leads {
+            return Err(format!("{to} has not taken over the leadership"));
         }
+        Ok(())
     }
 
-    async fn end_move(&self, id: GroupId, version: u64) {
+    async fn end_move(&self, id: GroupId, version: u64) -> Result<(), String> {
         let command = Command::EndMove {
             topic: id.topic,
             partition: id.partition,
             version,
         };
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        match self.propose(&command, deadline).await {
-            Ok(_) => tracing::info!(group = %id, "moved the replicas"),
-            Err(error) => tracing::warn!(group = %id, ?error, "cannot end the move yet"),
-        }
+        let ended = self.propose(&command, deadline).await;
+        ended.map_err(|code| format!("the end of the move was not stored: {code}"))?;
+        tracing::info!(group = %id, "moved the replicas");
+        Ok(())
     }
 }
 

@@ -22,11 +22,13 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
-use crate::model::{BootId, GroupId, NodeId, defaults};
+use crate::model::{BootId, GroupId, NodeId, NodeReport, defaults};
 use crate::node::leadership::PeerTable;
 use crate::node::link::PeerMethod;
 use crate::node::metadata::MetadataImage;
 use crate::node::raft::{RaftGroup, RecoveryState, ReplicaNodes};
+use crate::node::report::report;
+use crate::node::retry::Retry;
 use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport, needs_reports};
 
 /// Timeout of a request for a peer's reports. After a failure, this node asks again in its next
@@ -82,6 +84,7 @@ pub async fn run_recovery(cluster: Cluster) {
         accepted_at: None,
         since: HashMap::new(),
         without_candidate: HashMap::new(),
+        retry: Retry::default(),
     };
     loop {
         let table = peers.borrow_and_update().clone();
@@ -108,6 +111,7 @@ struct Recoverer {
     /// The partitions that have no leader and in which this node cannot be elected, with the time from which
     /// it asks whether another member can.
     without_candidate: HashMap<GroupId, Instant>,
+    retry: Retry,
 }
 
 impl Recoverer {
@@ -117,6 +121,7 @@ impl Recoverer {
         self.since
             .retain(|id, _| open.iter().any(|group| group.id() == *id));
         if open.is_empty() {
+            self.retry.end();
             self.set_stuck(BTreeMap::new());
             self.initialise_metadata(peers).await;
             return defaults::TICK_EVERY;
@@ -149,7 +154,10 @@ impl Recoverer {
             };
             match result {
                 Ok(()) => recovered = true,
-                Err(error) => tracing::warn!(group = %id, %error, "the replica cannot recover yet"),
+                Err(error) => {
+                    tracing::warn!(group = %id, %error, "the replica cannot recover yet");
+                    self.retry.failed("recover the replica", id, error);
+                }
             }
         }
         self.set_stuck(stuck);
@@ -247,6 +255,13 @@ impl Recoverer {
             disk_loss.set(end.index.max(disk_loss.get())).await?;
         }
         group.recover(conclusion.term, conclusion.end).await?;
+        if group.nodes().members.len() == 1 && !id.is_metadata() {
+            let (name, end) = (self.cluster.image().name_of(id), group.log().log_end());
+            let text = format!(
+                "{name} has no other replica; its records from offset {end} on, if any, are lost"
+            );
+            report(&NodeReport::Notice { text });
+        }
         if let Some(end) = conclusion.end {
             let (last, kept) = (group.log().state().last, group.log().log_end());
             tracing::info!(group = %id, ?end, ?last, kept, "the replica has recovered");

@@ -12,17 +12,18 @@ use crate::node::partition::{Partition, PartitionApplier};
 use crate::node::raft::{
     Applier, GroupDeps, GroupMembership, LogLoss, RaftGroup, RecoveryState, ReplicaNodes,
 };
+use crate::node::retry::Retry;
 use crate::node::storage::{GroupLog, LogKind};
 
 /// Starts and stops replicas after each metadata change, until the node shuts down.
 pub async fn reconcile_replicas(cluster: Cluster) {
     let mut image = cluster.watch_image();
     let mut ticks = cluster.context.ticks.clone();
-    let mut seen = HashSet::new();
+    let (mut seen, mut retry) = (HashSet::new(), Retry::default());
     loop {
         let now = Arc::clone(&image.borrow_and_update());
         let complete = cluster.may_act_on(&now).await && {
-            let complete = cluster.host_all(&now).await;
+            let complete = cluster.host_all(&now, &mut retry).await;
             cluster.forget_deleted(&now, &mut seen);
             cluster.remove_deleted_logs(&now);
             complete & cluster.remove_moved_logs(&now).await
@@ -42,13 +43,14 @@ pub async fn reconcile_replicas(cluster: Cluster) {
 impl Cluster {
     /// Starts and stops replicas to match metadata. Returns `false` if a replica could not be
     /// started or has not recovered yet.
-    async fn host_all(&self, image: &MetadataImage) -> bool {
+    async fn host_all(&self, image: &MetadataImage, retry: &mut Retry) -> bool {
         let wanted = wanted(image, self.spec.node);
         self.stop_unwanted(&wanted).await;
-        let mut complete = true;
+        let (mut complete, mut failure) = (true, None);
         if let Err(error) = self.prepare_new_members(&wanted, image.applied).await {
             tracing::error!(%error, "cannot start the replicas that move to this node");
-            complete = false;
+            let new = wanted.iter().find(|(_, replica)| self.is_new(replica));
+            failure = new.map(|(group, _)| (*group, error));
         }
         let running = self.partitions.read().expect("no holder panics").clone();
         for (group, replica) in wanted.iter().filter(|(_, replica)| !self.is_new(replica)) {
@@ -64,10 +66,14 @@ impl Cluster {
             }
             if let Err(error) = self.start_replica(*group, topic, *index).await {
                 tracing::error!(%group, topic = topic.name, %error, "cannot start the replica");
-                complete = false;
+                failure = Some((*group, error));
             }
         }
-        complete
+        match &failure {
+            Some((group, error)) => retry.failed("start the replica", *group, error),
+            None => retry.end(),
+        }
+        complete && failure.is_none()
     }
 
     /// Stops the replicas that were deleted or have moved, also if they have moved back since.

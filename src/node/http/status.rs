@@ -9,6 +9,7 @@ use crate::node::cluster::{Cluster, Readiness};
 use crate::node::leadership::PeerState;
 use crate::node::partition::{Partition, ServingRole};
 use crate::node::raft::RecoveryState;
+use crate::node::retry;
 use crate::node::storage::SpaceLevel;
 
 impl StatusSources {
@@ -33,19 +34,16 @@ impl StatusSources {
             links: links(cluster),
             partitions,
             stuck: stuck(cluster),
+            retries: retry::lasting(spec.node, &cluster.image()),
         }
     }
 }
 
 fn stuck(cluster: &Cluster) -> Vec<StuckReplica> {
     let image = cluster.image();
-    let name = |group: GroupId| match image.topic_by_id(group.topic) {
-        Some(topic) => format!("{}/{}", topic.name, group.partition),
-        None => group.to_string(),
-    };
     let stuck = cluster.stuck.lock().expect("no holder panics");
     let stuck = stuck.iter().map(|(group, waits_for)| StuckReplica {
-        group: name(*group),
+        group: image.name_of(*group),
         waits_for: waits_for.clone(),
     });
     stuck.collect()

@@ -111,6 +111,14 @@ impl MetadataImage {
         self.topics.values().find(|topic| topic.id == id)
     }
 
+    /// The name of a group for users, for example `orders/0`.
+    pub fn name_of(&self, group: GroupId) -> String {
+        match self.topic_by_id(group.topic) {
+            Some(topic) => format!("{}/{}", topic.name, group.partition),
+            None => group.to_string(),
+        }
+    }
+
     pub fn partition(&self, id: GroupId) -> Option<&PartitionImage> {
         self.topic_by_id(id.topic)?
             .partitions

@@ -19,7 +19,7 @@ use super::store::synced;
 use super::types::{self, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::node::metadata::Outcome;
 use crate::node::planted_bugs;
-use crate::node::storage::{GroupLog, LogPosition};
+use crate::node::storage::{GroupLog, LogPosition, StoredMembers};
 
 /// The result of applying an entry, for its proposer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -212,6 +212,17 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
     };
     let (meta, snapshot) = unpack(bytes)?;
     Ok(Some(Snapshot { meta, snapshot }))
+}
+
+/// Whether a stored membership has one member, learners included.
+pub fn is_only_copy(stored: StoredMembers) -> bool {
+    let voters = match stored {
+        StoredMembers::Entry(entry) => types::decode_voters(&entry),
+        StoredMembers::Snapshot(bytes) => unpack(bytes)
+            .ok()
+            .map(|(meta, _)| meta.last_membership.membership().clone()),
+    };
+    voters.is_some_and(|voters| voters.nodes().count() == 1)
 }
 
 /// Encodes a state for the disk: the log id of its last entry, the membership (its log id and the

@@ -46,7 +46,7 @@ pub fn start(
     let disk = prepare(dir, faults)?;
     let file_cache = Arc::new(SegmentFileCache::new(disk.clone()));
     let allocator = WalFileAllocator::new(disk.clone(), options.wal_bytes);
-    let mut recovered = recovery::recover(&disk, &file_cache, &allocator, options.sync)?;
+    let mut recovered = recovery::recover(&disk, &file_cache, &allocator, options)?;
     let damage = std::mem::take(&mut recovered.damage);
     let groups = Mutex::new(restored(&disk, &mut recovered));
     let shared = Arc::new(StorageContext {

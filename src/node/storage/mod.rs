@@ -46,6 +46,7 @@ mod wal;
 mod tests;
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -121,6 +122,17 @@ pub struct StorageOptions {
     pub wal_bytes: u64,
     /// Size in bytes at which a segment is sealed.
     pub segment_bytes: u64,
+    pub is_only_copy: IsOnlyCopy,
+}
+
+/// Whether a Raft group has just one member. Only Raft can read its memberships.
+pub type IsOnlyCopy = fn(StoredMembers) -> bool;
+
+/// The bytes with the newest membership of a log.
+#[derive(Debug)]
+pub enum StoredMembers {
+    Entry(Bytes),
+    Snapshot(Bytes),
 }
 
 /// Called once: after the sync, or with the error that prevented it. With `storage.sync=os`, called
@@ -133,8 +145,16 @@ pub struct DamagedLog {
     pub group: GroupId,
     /// The file and what is wrong with it.
     pub what: String,
-    /// The log's valid entries end before this offset.
-    pub kept_up_to: i64,
+    pub kept: KeptRecords,
+}
+
+/// What is left of a damaged log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeptRecords {
+    /// The records before this offset.
+    Before(i64),
+    /// The records outside these ranges of offsets. The log has no other replica.
+    AllBut(Vec<Range<i64>>),
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

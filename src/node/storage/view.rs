@@ -259,17 +259,7 @@ impl LogView {
 
     /// Keeps the entries before the first damaged one. `last` is the last valid row of the damaged
     /// segment. If it is `None`, the log ends with the previous segment.
-    ///
-    /// Without a compacted segment, the entries after it are of no use, and nothing is kept.
     pub fn keep_before(&mut self, damaged: &Segment, last: Option<&IndexRow>) {
-        if self.compacted.contains(damaged) {
-            *self = Self {
-                kind: self.kind,
-                vote: self.vote,
-                ..Self::default()
-            };
-            return;
-        }
         let row = last.map(|row| (row.at, row.end_offset(), row.end_position()));
         let before = self.segments.iter().rfind(|one| one.first < damaged.first);
         let before = before.map(|one| (one.last, one.end_offset, one.bytes));

@@ -18,10 +18,12 @@ use kafka_protocol::protocol::StrBytes;
 use super::limits;
 use super::remote::call_broker;
 use super::table::{PendingMarkers, TransactionTable};
-use crate::model::{GroupId, NodeId};
+use crate::model::{Bug, GroupId, NodeId};
 use crate::node::cluster::Cluster;
 use crate::node::coordinator::{self, LocalCoordinator};
 use crate::node::metadata::MetadataImage;
+use crate::node::planted_bugs::planted;
+use crate::node::retry::Retry;
 use crate::protocol::records::{Marker, TransactionResult};
 
 /// The version of WriteTxnMarkers between nodes.
@@ -40,15 +42,24 @@ pub async fn end_transaction(
 ) {
     let epoch = pending.marker.coordinator_epoch;
     let still_leads = || shard.run_maintenance(|table, _| table.epoch()) == Some(epoch);
+    let mut retry = Retry::default();
     while !pending.partitions.is_empty() {
         write_markers(&cluster, &mut pending).await;
         if !still_leads() {
             return;
         }
-        if !pending.partitions.is_empty() {
+        if let Some((topic, index)) = pending.partitions.first() {
+            if let Some(group) = group_of(&cluster.image(), topic, *index) {
+                retry.failed(
+                    "end a transaction",
+                    group,
+                    "no leader has stored the marker",
+                );
+            }
             tokio::time::sleep(limits::RETRY).await;
         }
     }
+    retry.end();
     while still_leads() {
         let completed = shard.submit(
             coordinator::limits::WRITE_WAIT,
@@ -95,7 +106,9 @@ async fn write_markers(cluster: &Cluster, pending: &mut PendingMarkers) {
 /// `None` if the topic was deleted, also if it was created again with fewer partitions.
 fn group_of(image: &MetadataImage, topic: &str, index: i32) -> Option<GroupId> {
     let (topic, index) = (image.topic(topic)?, u32::try_from(index).ok()?);
-    ((index as usize) < topic.partitions.len()).then(|| topic.group(index))
+    let exists =
+        (index as usize) < topic.partitions.len() || planted(Bug::MarkerForDeletedPartition);
+    exists.then(|| topic.group(index))
 }
 
 /// Writes the marker to partitions that one node leads. Returns those that have it now.

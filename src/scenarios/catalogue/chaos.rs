@@ -1,8 +1,9 @@
 //! `chaos`: overlapping faults in rounds, under load, all drawn from the seed.
 //!
 //! A round has kills, pauses, one-way cuts and slow links. At its start one node may lose its disk
-//! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile replicas move to
-//! other nodes, also those of `__consumer_offsets`. They are back before the next round.
+//! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile transactions and a
+//! group run, [`Operator`]s have records removed, and replicas move to other nodes, also those of the
+//! internal topics. They are back before the next round.
 //!
 //! Within a round only safety is checked, because too few complete nodes may be left to make progress. After each round
 //! all replicas must become complete, and writes must be acked, before the next round may damage
@@ -13,58 +14,53 @@ mod moves;
 use std::fmt;
 use std::time::Duration;
 
+use futures::future::{join, join_all, try_join_all};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
 use super::{PARTITIONS, SLOW_BY};
+use crate::client::producer::Acks;
 use crate::model::NodeId;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultId, FaultKind, Phase};
+use crate::scenarios::history::{ClientKind, FaultId, FaultKind, Phase};
 use crate::scenarios::nemesis::{FileClass, has_all_classes};
-use crate::scenarios::runner::ScenarioRun;
-use crate::scenarios::workload::LoadProfile;
+use crate::scenarios::runner::{Placement, ScenarioRun};
+use crate::scenarios::workload::{LoadProfile, LoadTopic, Operator, Removal};
+use moves::TimedMove;
 
 /// Bytes of a value. It is large, so that the load seals a segment every few seconds.
 const SIZE: usize = 2048;
 
 const OVERLAPPING_FAULTS: &str =
     "the faults of a round overlap, and may leave no majority with complete logs";
+const MOVED_AWAY: &str = "these consumers read from one node, which may have no replica";
 
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    run.enlarge_records(SIZE);
-    run.moves_replicas = true;
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
-    run.moves_replicas = false;
-    run.load(&orders, LoadProfile::ReducedLoad).await?;
+    let (orders, invoices) = start_load(run).await?;
     let mut short_lived = run.topic("short-lived", 1, &[]).await?;
     run.load(&short_lived, LoadProfile::ReducedLoad).await?;
+    let mut operators = Removal::ALL
+        .map(|removal| Operator::new(&run.context, &run.prefix, removal, run.plan.seed));
+    verify(run, &mut operators).await?;
     run.before().await?;
 
     let (nodes, began) = (run.nodes(), run.now());
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
-    let home = run
-        .placements(&[&orders.name, "__consumer_offsets"])
-        .await?;
+    let home = movable(run, [&orders, &invoices], &operators).await?;
+    let stable_readers: Vec<_> = invoices
+        .all()
+        .map(|partition| (ClientKind::ReadCommitted, partition))
+        .collect();
     while run.now().since(began) < run.plan.lasting {
         let round = ChaosRound::draw(&mut rng, &nodes);
         let moves = moves::draw(&mut rng, &nodes, &home);
-        run.phase(Phase::During, false);
-        let overlapping = run.except_gaps(OVERLAPPING_FAULTS);
-        // First, because the disk of a partition's only replica must not be lost.
-        if let Some((node, act)) = round.disk {
-            break_disk(run, node, act).await?;
-        }
-        let mover = run.mover();
-        let (injected, ()) = tokio::join!(
-            inject_and_revert(run, &round),
-            moves::request(&mover, &moves)
-        );
-        injected?;
-        drop(overlapping);
-        run.phase(Phase::During, true);
-        run.move_replicas(nodes[0], &home).await?;
+        let moved_away = run.except_gaps(MOVED_AWAY).only(&stable_readers);
+        run_round(run, &round, &moves, &mut operators).await?;
+        run.move_replicas(nodes[0], &home.concat()).await?;
         run.all_complete().await?;
+        drop(moved_away);
+        verify(run, &mut operators).await?;
         if let Some(node) = round.deletes_without {
             short_lived = run.create_again(&short_lived, node).await?;
             run.load(&short_lived, LoadProfile::ReducedLoad).await?;
@@ -72,7 +68,78 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         run.acks("load between two rounds").await?;
     }
 
-    run.finish().await
+    try_join_all(
+        operators
+            .iter_mut()
+            .map(|operator| operator.verify_removal(run.limit())),
+    )
+    .await?;
+    run.finish().await?;
+    run.read_stable(&invoices).await
+}
+
+/// Starts the usual load on one topic, and transactions that write to another. Returns these two.
+async fn start_load(run: &mut ScenarioRun) -> Result<(LoadTopic, LoadTopic), ScenarioError> {
+    run.enlarge_records(SIZE);
+    run.moves_replicas = true;
+    let orders = run.topic("orders", PARTITIONS, &[]).await?;
+    let invoices = run.topic("invoices", 2, &[]).await?;
+    run.moves_replicas = false;
+    let payments = run.topic("payments", 1, &[]).await?;
+    run.load(&orders, LoadProfile::ReducedLoad).await?;
+    // Transactions need acks=all, whatever the other producers use.
+    let acks = std::mem::replace(&mut run.context.acks, Acks::All);
+    run.load(&payments, LoadProfile::ReducedIdempotent).await?;
+    run.process(&payments, &invoices);
+    run.context.acks = acks;
+    Ok((orders, invoices))
+}
+
+/// The present replicas of the topics that move, by topic.
+async fn movable(
+    run: &ScenarioRun,
+    loaded: [&LoadTopic; 2],
+    operators: &[Operator],
+) -> Result<Vec<Vec<Placement>>, ScenarioError> {
+    let lasting = operators
+        .iter()
+        .filter(|operator| operator.removal != Removal::DeleteTopic);
+    let names = loaded
+        .map(|topic| &*topic.name)
+        .into_iter()
+        .chain(["__consumer_offsets", "__transaction_state"])
+        .chain(lasting.map(|operator| operator.topic.as_str()));
+    try_join_all(names.map(async |name| run.placements(&[name]).await)).await
+}
+
+async fn verify(run: &ScenarioRun, operators: &mut [Operator]) -> Result<(), ScenarioError> {
+    run.step("reading the topics whose records are removed");
+    let verified = operators
+        .iter_mut()
+        .map(|operator| operator.verify(run.limit()));
+    try_join_all(verified).await.map(drop)
+}
+
+async fn run_round(
+    run: &mut ScenarioRun,
+    round: &ChaosRound,
+    moves: &[Vec<TimedMove>],
+    operators: &mut [Operator],
+) -> Result<(), ScenarioError> {
+    run.phase(Phase::During, false);
+    let overlapping = run.except_gaps(OVERLAPPING_FAULTS);
+    // First, because the disk of a partition's only replica must not be lost.
+    if let Some((node, act)) = round.disk {
+        break_disk(run, node, act).await?;
+    }
+    let mover = run.mover();
+    tokio::select! {
+        (injected, ()) = join(inject_and_revert(run, round), moves::request(&mover, moves)) => injected?,
+        _never = join_all(operators.iter_mut().map(Operator::run)) => {}
+    }
+    drop(overlapping);
+    run.phase(Phase::During, true);
+    Ok(())
 }
 
 /// Runs a round until its last fault has ended.

@@ -65,15 +65,21 @@ impl Scenario {
             Acks::All => ClientKind::IdempotentProducer,
             Acks::One => PlainProducer,
         };
+        let usual = [
+            (PlainProducer, 0),
+            (Consumer, 0),
+            (GroupReads, 0),
+            (GroupCommits, 0),
+        ];
         let others: &[_] = match self {
             Self::CleanStartup | Self::TopicReplication => &[(Consumer, 0)],
             Self::Transactions => &[(GroupReads, 0), (GroupCommits, 0), (ReadCommitted, 1)],
-            _ => &[
-                (PlainProducer, 0),
-                (Consumer, 0),
-                (GroupReads, 0),
-                (GroupCommits, 0),
-            ],
+            Self::Chaos => &[
+                &usual[..],
+                &[(ReadCommitted, 1), (GroupReads, 2), (GroupCommits, 2)],
+            ]
+            .concat(),
+            _ => &usual,
         };
         [&[(producer, 0)], others].concat()
     }
@@ -139,7 +145,7 @@ impl Scenario {
             | Invariant::AtomicTransactions
             | Invariant::FencedProducers
             | Invariant::ExactlyOnce
-                if self != Self::Transactions =>
+                if !matches!(self, Self::Transactions | Self::Chaos) =>
             {
                 "this scenario has no transactions"
             }

@@ -164,7 +164,7 @@ impl Scenario {
             Self::DiskFull => "fill the leader's disk; the others serve, it catches up",
             Self::Retention => "old segments expire while a follower restarts; no others do",
             Self::Reassignment => "move replicas away and back, with a kill and a cancellation",
-            Self::Chaos => "random faults, lost disks, moves and deleted topics, from a seed",
+            Self::Chaos => "random faults and lost disks during moves and other operations",
         }
     }
 
@@ -182,7 +182,8 @@ impl Scenario {
     pub fn settings(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Retention => &[SMALL_SEGMENTS, ("log.retention.check.interval.ms", "5000")],
-            Self::Transactions | Self::DiskDamage | Self::Chaos => &[SMALL_SEGMENTS],
+            Self::Chaos => &[SMALL_SEGMENTS, ("log.retention.check.interval.ms", "1000")],
+            Self::Transactions | Self::DiskDamage => &[SMALL_SEGMENTS],
             _ => &[],
         }
     }

@@ -31,6 +31,8 @@ pub use leadership::stops;
 pub const FORMED: &str = "formed";
 /// The milestone at which a restarted node is in sync again. The event names the node.
 pub const REJOINED: &str = "rejoined";
+/// The milestone at the end of an administrative operation that a fault has overlapped.
+pub const OVERLAPPED: &str = "overlapped";
 
 /// A period of the run, for example a measured duration, a fault or the state of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +91,7 @@ pub fn measure(history: &History) -> Metrics {
         (Metric::Recovered, records::recovered(history)),
         (Metric::Topics, node_times::topics(history)),
         (Metric::Consumed, records::consumed(history)),
+        (Metric::Overlapped, overlapped(history)),
     ];
     Metrics {
         times: seen(times),
@@ -112,6 +115,14 @@ pub fn elections(history: &History) -> Vec<(TopicPartition, Interval)> {
         Some((loss.partition, election))
     });
     seen.collect()
+}
+
+fn overlapped(history: &History) -> Option<u64> {
+    let operations = history
+        .milestones
+        .iter()
+        .filter(|one| one.what == OVERLAPPED);
+    Some(operations.count() as u64).filter(|count| *count > 0)
 }
 
 fn longest_gap(history: &History) -> Option<Interval> {
@@ -152,6 +163,8 @@ pub enum Metric {
     Topics,
     /// Acked records that each running consumer and group of their topic received.
     Consumed,
+    /// Moves, DeleteRecords, CreatePartitions and deletions of topics during which a fault was active.
+    Overlapped,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,7 +175,7 @@ pub enum Unit {
 
 impl Metric {
     /// All metrics, in the order in which reports list them.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Formation,
         Self::Election,
         Self::Rejoin,
@@ -174,6 +187,7 @@ impl Metric {
         Self::Recovered,
         Self::Topics,
         Self::Consumed,
+        Self::Overlapped,
     ];
 
     /// The name in JSON.
@@ -190,6 +204,7 @@ impl Metric {
             Self::Recovered => "messages_recovered",
             Self::Topics => "topics",
             Self::Consumed => "messages_consumed",
+            Self::Overlapped => "operations_during_faults",
         }
     }
 
@@ -207,12 +222,17 @@ impl Metric {
             Self::Recovered => "Messages Recovered",
             Self::Topics => "Metadata Topics Count",
             Self::Consumed => "Messages Consumed",
+            Self::Overlapped => "Operations During Faults",
         }
     }
 
     pub fn unit(self) -> Unit {
         match self {
-            Self::Replicated | Self::Recovered | Self::Topics | Self::Consumed => Unit::Count,
+            Self::Replicated
+            | Self::Recovered
+            | Self::Topics
+            | Self::Consumed
+            | Self::Overlapped => Unit::Count,
             _ => Unit::Millis,
         }
     }

@@ -341,6 +341,7 @@ fn home(metric: Metric) -> Option<Scenario> {
         Metric::Shutdown | Metric::HandoverGap => Scenario::GracefulShutdown,
         Metric::Replicated | Metric::Consumed => Scenario::TopicReplication,
         Metric::Recovered | Metric::Topics => Scenario::MetadataPersistence,
+        Metric::Overlapped => Scenario::Chaos,
         Metric::LongestGap => return None,
     })
 }

@@ -7,7 +7,7 @@ use super::scenario_run::ScenarioRun;
 use crate::client::admin::{Admin, ClusterView};
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until};
-use crate::scenarios::workload::Brokers;
+use crate::scenarios::workload::{Brokers, Recorder};
 
 /// The replicas of a partition, as they are or as they shall be.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +48,7 @@ impl Placement {
 #[derive(Debug, Clone)]
 pub struct Mover {
     brokers: Brokers,
+    recorder: Recorder,
     timeout: Duration,
 }
 
@@ -68,11 +69,13 @@ impl Mover {
         partition: &Placement,
         replicas: Option<&[NodeId]>,
     ) -> Result<(), String> {
-        let admin = self.connect(broker).await?;
+        let (began, admin) = (self.recorder.now(), self.connect(broker).await?);
         let sent = admin
             .reassign(&partition.topic, partition.partition, replicas)
             .await;
-        sent.map_err(|error| error.to_string())
+        sent.map_err(|error| error.to_string())?;
+        self.recorder.record_operation(began);
+        Ok(())
     }
 
     async fn connect(&self, broker: NodeId) -> Result<Admin, String> {
@@ -85,6 +88,7 @@ impl ScenarioRun {
     pub fn mover(&self) -> Mover {
         Mover {
             brokers: self.context.brokers.clone(),
+            recorder: self.context.recorder.clone(),
             timeout: self.timeout(),
         }
     }

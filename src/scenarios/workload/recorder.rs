@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::scenarios::history::{
-    ClientId, Event, EventError, Expectation, FaultId, Header, History, Micros, ProduceAttempt,
-    Recording, RecordingError, TopicPartition,
+    ClientId, Event, EventError, Expectation, FaultId, Header, History, Micros, Milestone,
+    ProduceAttempt, Recording, RecordingError, TopicPartition,
 };
+use crate::scenarios::metrics::OVERLAPPED;
 
 /// Output for the lines of a history.
 pub type HistorySink = Box<dyn Write + Send>;
@@ -91,6 +92,20 @@ impl Recorder {
     /// Records an answer that is wrong whatever else happens, as a failed expectation.
     pub fn record_broken(&self, what: &str, why: String) {
         self.record(Expectation::broken(self.now(), what, why).into());
+    }
+
+    /// Notes the end of an administrative operation, if a fault was active since it `began`.
+    pub fn record_operation(&self, began: Micros) {
+        let at = self.now();
+        if self.with_history(|history| history.faults.iter().any(|fault| fault.overlaps(began, at)))
+        {
+            let what = OVERLAPPED.to_owned();
+            self.record(Event::Milestone(Milestone {
+                at,
+                what,
+                node: None,
+            }));
+        }
     }
 
     /// Notes a producer id that a broker has returned. False if one has returned it before.

@@ -264,6 +264,7 @@ impl Supervisor {
             nodes,
             faults: self.faults(),
             leaderless_partitions: Vec::new(),
+            retries: Vec::new(),
             direct: self.spec.direct,
             ephemeral: self.spec.ephemeral,
             supervisor_pid: std::process::id(),

@@ -40,6 +40,7 @@ pub fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
         ready: true,
         not_ready_reason: None,
         stuck: Vec::new(),
+        retries: Vec::new(),
         disk_full: false,
         leaving: false,
         metadata: MetadataStatus {
@@ -82,6 +83,7 @@ pub fn cluster() -> ClusterStatus {
         nodes: (1..=3).map(view).collect(),
         faults: Vec::new(),
         leaderless_partitions: Vec::new(),
+        retries: Vec::new(),
         direct: false,
         engine: None,
         container_bootstrap: None,

@@ -85,6 +85,7 @@ impl FrameHandler for Echo {
         &self,
         _client: SocketAddr,
         frame: Bytes,
+        _order: &mut AppendOrder,
     ) -> Result<BoxFuture<'static, Reply>, String> {
         match frame.first() {
             Some(&GARBAGE) | None => Err("garbage".to_owned()),

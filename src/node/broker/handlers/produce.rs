@@ -1,8 +1,9 @@
 //! Produce (0): appends one batch to each partition of a request.
 //!
 //! ```text
-//! start: validate, put each append into its partition's queue   (in arrival order, at once)
-//! then:  wait for all appends, respond
+//! validate: check each batch                             (in another thread, if one is compressed)
+//! start:    put each append into its partition's queue   (in arrival order)
+//! then:     wait for all appends, respond
 //! ```
 //! The appends are polled once before `start` returns. This enqueues them, so requests of one
 //! connection reach a partition in arrival order, however many are in flight. Produce never creates
@@ -11,6 +12,7 @@
 
 mod check;
 mod transaction;
+mod validate;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, Ready, join_all, ready};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     TopicProduceResponse,
@@ -29,12 +31,13 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use tokio::task::unconstrained;
 use tokio::time::Instant;
 
-use self::check::{BatchValidator, RejectedBatch};
+use self::check::RejectedBatch;
 use self::transaction::{Guards, client_error, partition_check, reject_unverified, take_guards};
+use self::validate::{CheckedBatch, ValidatedRequest};
+pub use self::validate::{is_compressed, validate, validate_in_thread};
 use super::view::LeaderHint;
 use super::{HandlerContext, bounded_timeout, text};
 use crate::node::metadata::{MetadataImage, TopicImage};
-use crate::node::now_ms;
 use crate::node::partition::{Acks, Appended, Partition, TransactionGuard};
 use crate::node::planted_bugs;
 use crate::protocol::topic::valid_name;
@@ -108,23 +111,22 @@ pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest)
     }
 }
 
-/// Validates a request and enqueues its appends, in order. A transactional request needs the guards
-/// from [`verify`].
+/// Enqueues the appends of a request, in order. A transactional request needs the guards from [`verify`].
 pub fn start(
     cx: &HandlerContext,
-    (version, client_id): (i16, Option<&str>),
-    request: ProduceRequest,
+    client_id: Option<&str>,
+    checked: ValidatedRequest,
     guards: Guards,
 ) -> PendingProduce {
+    let ValidatedRequest {
+        version,
+        request,
+        batches,
+    } = checked;
     let image = cx.cluster.image();
     let starter = ProduceContext {
         cx,
         image: &image,
-        validator: BatchValidator {
-            version,
-            transactional: request.transactional_id.is_some(),
-            now_ms: now_ms(),
-        },
         acks: acks(request.acks),
         timeout: bounded_timeout(request.timeout_ms),
         is_admin: client_id == Some(ADMIN_CLIENT),
@@ -136,8 +138,9 @@ pub fn start(
         topics: Vec::with_capacity(request.topic_data.len()),
         pending: Vec::new(),
     };
+    let mut batches = batches.into_iter();
     for topic in request.topic_data {
-        starter.topic(topic, &mut enqueued);
+        starter.topic(topic, &mut batches, &mut enqueued);
     }
     enqueued
 }
@@ -198,7 +201,6 @@ impl HandlerContext {
 struct ProduceContext<'a> {
     cx: &'a HandlerContext,
     image: &'a MetadataImage,
-    validator: BatchValidator,
     acks: Result<Acks, ResponseError>,
     timeout: Duration,
     is_admin: bool,
@@ -206,15 +208,20 @@ struct ProduceContext<'a> {
 }
 
 impl ProduceContext<'_> {
-    fn topic(&self, data: TopicProduceData, started: &mut PendingProduce) {
+    fn topic(
+        &self,
+        data: TopicProduceData,
+        batches: &mut impl Iterator<Item = CheckedBatch>,
+        started: &mut PendingProduce,
+    ) {
         let topic = self.find(&data.name);
         let mut indexes = Vec::with_capacity(data.partition_data.len());
-        for partition in data.partition_data {
+        for (partition, batch) in data.partition_data.iter().zip(batches) {
             indexes.push(partition.index);
             started.pending.push(match topic {
                 Ok(topic) => {
                     let guard = self.guards.get(&(data.name.clone(), partition.index));
-                    self.partition(topic, partition, guard.copied())
+                    self.partition(topic, (partition.index, batch), guard.copied())
                 }
                 Err(code) => rejected(code.into()),
             });
@@ -236,7 +243,7 @@ impl ProduceContext<'_> {
     fn partition(
         &self,
         topic: &TopicImage,
-        data: PartitionProduceData,
+        data: (i32, CheckedBatch),
         guard: Option<Result<TransactionGuard, ResponseError>>,
     ) -> PendingAppend {
         match (self.checked(topic, data), guard.transpose()) {
@@ -251,15 +258,11 @@ impl ProduceContext<'_> {
     fn checked(
         &self,
         topic: &TopicImage,
-        data: PartitionProduceData,
+        (index, batch): (i32, CheckedBatch),
     ) -> Result<(Arc<Partition>, Acks, Bytes), RejectedBatch> {
         let acks = self.acks?;
-        let partition = self.cx.cluster.partition(&topic.name, data.index)?;
-        let spec = self.cx.cluster.spec();
-        let configs = (self.image).topic_configs(topic, (spec.node, &spec.settings));
-        let batch = data.records.unwrap_or_default();
-        let batch = self.validator.check(batch, configs)?;
-        let (partition, batch) = planted_bugs::produced(&self.cx.cluster, partition, batch);
+        let partition = self.cx.cluster.partition(&topic.name, index)?;
+        let (partition, batch) = planted_bugs::produced(&self.cx.cluster, partition, batch?);
         if let Some(error) = planted_bugs::false_error(&partition, &batch) {
             return Err(error.into());
         }

@@ -183,7 +183,7 @@ impl State {
                 next.learners = &next.learners - &old
             }
             // openraft ends a joint membership without waiting for the followers.
-            _ if required.is_none() && !members.is_joint => return Some(()),
+            _ if required.is_err() && !members.is_joint => return Some(()),
             Step::Change(MembershipChange::SetVoters(voters)) => {
                 let last = next.configurations.last()?.clone();
                 next.learners = &next.learners - &voters;

@@ -86,7 +86,7 @@ fn only_a_cancellation_goes_on_while_a_remaining_replica_is_down() {
     let mut partition = moving(&[1, 2, 3], &[1, 2, 4]);
     let members = members(&partition, &[1, 2, 3], &[4]);
     let required = |partition: &PartitionImage, down: &[u64]| {
-        required_nodes(partition, &members, |node| !down.contains(&node.0))
+        required_nodes(partition, &members, |node| !down.contains(&node.0)).ok()
     };
     assert_eq!(
         required(&partition, &[3]),

@@ -14,6 +14,7 @@ use super::load::{StandbyCoordinator, catch_up};
 use super::{ActiveCoordinator, CoordinatorShard, CoordinatorState, StateLog, now};
 use crate::node::coordinator::{LogWrite, StateMachine, limits};
 use crate::node::partition::{Appended, Offsets};
+use crate::node::retry::Retry;
 use crate::protocol::records::BatchBuilder;
 
 type PendingAppend = Pin<Box<dyn Future<Output = Result<Appended, ResponseError>> + Send>>;
@@ -90,9 +91,11 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     /// Loads the log. Retries until it succeeds. Returns the offset after the last applied record.
     async fn load_with_retry(&self, epoch: i32, mut standby: StandbyCoordinator<M>) -> i64 {
         self.state.send_replace(CoordinatorState::Loading);
-        let partition = self.log.index();
+        let partition = self.log.group().partition;
         let began = Instant::now();
+        let mut retry = Retry::default();
         while let Err(error) = self.read_on(&mut standby).await {
+            retry.failed("load the coordinator", self.log.group(), &error);
             tracing::warn!(partition, %error, "cannot load {}; will retry", M::CONTENT);
             tokio::time::sleep(limits::LOAD_RETRY).await;
         }

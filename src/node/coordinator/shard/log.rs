@@ -6,12 +6,13 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 
+use crate::model::GroupId;
 use crate::node::coordinator::limits;
 use crate::node::partition::{Acks, Appended, Offsets, Partition, TransactionGuard};
 
 /// A replica of one partition of an internal topic; see [`Partition`] for each method.
 pub trait StateLog: Send + Sync + 'static {
-    fn index(&self) -> i32;
+    fn group(&self) -> GroupId;
     /// Watches the leader epoch in which this replica takes appends. `None` while it takes none:
     /// another node may then be the coordinator and have newer records.
     fn watch_appending(&self) -> watch::Receiver<Option<i32>>;
@@ -38,8 +39,8 @@ pub trait StateLog: Send + Sync + 'static {
 }
 
 impl StateLog for Partition {
-    fn index(&self) -> i32 {
-        Partition::index(self)
+    fn group(&self) -> GroupId {
+        Partition::group(self)
     }
 
     fn watch_appending(&self) -> watch::Receiver<Option<i32>> {

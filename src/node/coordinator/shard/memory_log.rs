@@ -8,6 +8,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 
 use super::StateLog;
+use crate::model::GroupId;
 use crate::node::partition::{Appended, Offsets, ProducerTable, TransactionGuard};
 use crate::protocol::records::{BatchBuilder, BatchHeader, patch};
 
@@ -150,8 +151,8 @@ fn end(batch: &[u8]) -> i64 {
 }
 
 impl StateLog for MemoryLog {
-    fn index(&self) -> i32 {
-        0
+    fn group(&self) -> GroupId {
+        GroupId::METADATA
     }
 
     fn watch_appending(&self) -> watch::Receiver<Option<i32>> {

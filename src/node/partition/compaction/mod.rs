@@ -25,6 +25,7 @@ use super::applier::SharedProducers;
 use crate::model::configs::TopicConfigs;
 use crate::node::now_ms;
 use crate::node::raft::RaftGroup;
+use crate::node::retry::Retry;
 use crate::node::storage::{CompactionPlan, DirtyLog, SpaceLevel};
 
 pub use thread::CompactionThread;
@@ -49,6 +50,7 @@ pub struct Compaction {
     /// Compacted entries that are still kept: those before this offset, since then.
     kept: Option<(i64, Instant)>,
     retry_at: Option<Instant>,
+    retry: Retry,
 }
 
 impl Compaction {
@@ -66,6 +68,7 @@ impl Compaction {
             dirty: None,
             kept: None,
             retry_at: None,
+            retry: Retry::default(),
         }
     }
 
@@ -91,8 +94,11 @@ impl Compaction {
         match self.running.as_ref().map(|job| job.result()) {
             None => return false,
             Some(None) => return true,
-            Some(Some(Ok(()))) => self.retry_at = None,
-            Some(Some(Err(()))) => self.retry_at = Some(Instant::now() + RETRY_AFTER),
+            Some(Some(Ok(()))) => (self.retry_at, self.retry) = (None, Retry::default()),
+            Some(Some(Err(why))) => {
+                self.retry_at = Some(Instant::now() + RETRY_AFTER);
+                self.retry.failed("compact the log", self.group.id(), why);
+            }
         }
         self.running = None;
         false

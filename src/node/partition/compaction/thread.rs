@@ -22,13 +22,13 @@ pub struct CompactionJob {
     state: Arc<JobState>,
 }
 
-/// Whether a pass has ended, and how. Its error is in the node's log.
+/// Whether a pass has ended, and how.
 #[derive(Default)]
-pub struct JobState(OnceLock<Result<(), ()>>);
+pub struct JobState(OnceLock<Result<(), String>>);
 
 impl JobState {
-    pub fn result(&self) -> Option<Result<(), ()>> {
-        self.0.get().copied()
+    pub fn result(&self) -> Option<&Result<(), String>> {
+        self.0.get()
     }
 }
 
@@ -46,7 +46,10 @@ impl CompactionJob {
 impl Drop for CompactionJob {
     /// A job that ends without a result has failed, for example with a panic.
     fn drop(&mut self) {
-        let _ = self.state.0.set(Err(()));
+        let _ = self
+            .state
+            .0
+            .set(Err(String::from("the pass has no result")));
     }
 }
 
@@ -76,6 +79,6 @@ fn run(jobs: &Receiver<CompactionJob>) {
         if let Err(error) = &result {
             tracing::warn!(group = %job.log.id(), %error, "cannot compact a partition; will retry");
         }
-        let _ = job.state.0.set(result.map_err(drop));
+        let _ = job.state.0.set(result.map_err(|error| error.to_string()));
     }
 }

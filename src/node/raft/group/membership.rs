@@ -197,7 +197,12 @@ impl RaftGroup {
     /// Changes the members, if they are still `members` and this node still leads in `term`. Returns after
     /// the change is committed or has failed. The caller must not cancel this (see
     /// [`RaftGroup::begin_call`]).
-    pub async fn change_members(&self, members: &Members, change: &MembershipChange, term: u64) {
+    pub async fn change_members(
+        &self,
+        members: &Members,
+        change: &MembershipChange,
+        term: u64,
+    ) -> Result<(), String> {
         let ids = |members: &BTreeSet<MemberId>| -> BTreeSet<u64> {
             members.iter().map(|member| member.0).collect()
         };
@@ -216,16 +221,13 @@ impl RaftGroup {
                 last_membership_log_id: members.entry.map(types::log_id),
             },
         ];
-        match self
+        let changed = self
             .raft
             .change_membership_if(request, false, preconditions)
-            .await
-        {
-            Ok(_) => tracing::info!(group = %self.id, ?change, "changed the members"),
-            Err(error) => {
-                tracing::warn!(group = %self.id, ?change, %error, "cannot change the members yet");
-            }
-        }
+            .await;
+        changed.map_err(|error| format!("the members were not changed: {error}"))?;
+        tracing::info!(group = %self.id, ?change, "changed the members");
+        Ok(())
     }
 
     /// Appends an entry that makes all members in metadata voters, as a leader of `term` would, and campaigns.

@@ -46,6 +46,7 @@ fn replica(
         sync: SyncMode::Always,
         wal_bytes: 64 << 10,
         segment_bytes,
+        is_only_copy: |_| false,
     };
     let (storage, _) = Storage::open(dir.path(), options).unwrap();
     let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();

@@ -123,29 +123,13 @@ impl<'a> CompactedWriter<'a> {
             Some(open) => open,
             None => self.open.insert(create(self.log, self.written_upto)?),
         };
-        let segment = &mut open.segment;
-        let row = IndexRow {
-            at: LogPosition {
-                term: 0,
-                index: segment.first + (open.rows.len() / ROW) as u64,
-            },
-            kind: EntryKind::Data,
-            base_offset: self.written_upto,
-            records: u32::try_from(upto - self.written_upto).map_err(io::Error::other)?,
-            max_timestamp: self.max_timestamp,
-            position: segment.bytes,
-            length: block.len() as u32,
-            crc: crc32c::crc32c(&block),
-            // The row proves nothing about the write-ahead log.
-            batch_seq: 0,
-            unsynced: true,
-        };
-        open.data.write_at(&block, segment.bytes)?;
+        let offsets = u32::try_from(upto - self.written_upto).map_err(io::Error::other)?;
+        open.data.write_at(&block, open.segment.bytes)?;
+        let number = (open.rows.len() / ROW) as u64;
+        let row = open
+            .segment
+            .add_block(number, &block, offsets, self.max_timestamp);
         row.encode(self.log.inner.id, &mut open.rows);
-        segment.last = row.at;
-        segment.bytes += block.len() as u64;
-        segment.end_offset = upto;
-        segment.max_timestamp = segment.max_timestamp.max(self.max_timestamp);
         self.log.shared().disk.capacity.wrote(block.len() as u64);
         (self.written_upto, self.max_timestamp) = (upto, -1);
         Ok(())
@@ -171,6 +155,38 @@ impl<'a> CompactedWriter<'a> {
         disk.sync_dir(directory)?;
         disk.sync_dir("groups")?;
         self.change(LogChange::Compact(open.segment))
+    }
+}
+
+impl Segment {
+    /// Extends a compacted segment by its block `number`, from 0, which covers this many `offsets`. Returns
+    /// the block's row.
+    pub fn add_block(
+        &mut self,
+        number: u64,
+        block: &[u8],
+        offsets: u32,
+        max_timestamp: i64,
+    ) -> IndexRow {
+        let row = IndexRow {
+            at: LogPosition {
+                term: 0,
+                index: self.first + number,
+            },
+            kind: EntryKind::Data,
+            base_offset: self.end_offset,
+            records: offsets,
+            max_timestamp,
+            position: self.bytes,
+            length: block.len() as u32,
+            crc: crc32c::crc32c(block),
+            // The row proves nothing about the write-ahead log.
+            batch_seq: 0,
+            unsynced: true,
+        };
+        (self.last, self.bytes, self.end_offset) = (row.at, row.end_position(), row.end_offset());
+        self.max_timestamp = self.max_timestamp.max(max_timestamp);
+        row
     }
 }
 

@@ -9,7 +9,7 @@ use crate::node::storage::group::directory;
 use crate::node::storage::record::{LogChange, WalRecord};
 use crate::node::storage::segment_writer::FlushedLog;
 use crate::node::storage::view::LogView;
-use crate::node::storage::{DamagedLog, GroupId, Lost};
+use crate::node::storage::{DamagedLog, GroupId, KeptRecords, Lost};
 
 impl Recovery {
     /// Replaces a log's damaged segments by their copies. Returns whether the log is valid now.
@@ -17,7 +17,9 @@ impl Recovery {
         let view = &self.segment_writer.groups[&id].view;
         let directory = directory(id);
         let mut restored = BTreeSet::new();
-        while let Some((segment, what)) = verify::first_damage(&self.file_cache, id, view)? {
+        while let Some((segment, what)) =
+            verify::first_damage(&self.file_cache, id, view, &view.segments)?
+        {
             let files = view.files(&directory, segment);
             let [original, copy] = files.as_slice() else {
                 return Ok(false);
@@ -113,7 +115,7 @@ impl Recovery {
         self.damage.push(DamagedLog {
             group: id,
             what,
-            kept_up_to,
+            kept: KeptRecords::Before(kept_up_to),
         });
         Ok(())
     }
@@ -138,7 +140,7 @@ impl Recovery {
         self.damage.push(DamagedLog {
             group: id,
             what: format!("{what}; moved to {bad}"),
-            kept_up_to: 0,
+            kept: KeptRecords::Before(0),
         });
         Ok(())
     }

@@ -7,13 +7,14 @@
 //! 3. Check all segments against the checkpoint, and truncate files that are longer than it says.
 //! 4. Replay the complete batches of the write-ahead log.
 //! 5. Decide whether the write-ahead log ends with an incomplete write or damage (see [`salvage`]).
-//! 6. Check the snapshots. If there was damage, write a new checkpoint. Otherwise delete files that
-//!    a crash has left behind.
+//! 6. Check the snapshots and the compacted segments. If there was damage, write a new checkpoint.
+//!    Otherwise delete files that a crash has left behind.
 //!
 //! A damaged log keeps the entries before its first damaged one, and is marked as one that may have
 //! lost entries from its end. The files with the damaged entry and all later ones are kept in a
 //! directory `groups/<group>.bad-<n>`.
 
+mod compacted;
 mod damage;
 mod salvage;
 mod scan;
@@ -32,9 +33,9 @@ use super::segment_file_cache::SegmentFileCache;
 use super::segment_writer::{BatchId, FlushedLog, LiveLogs, SegmentWriter};
 use super::snapshots::SnapshotFiles;
 use super::synced;
-use super::view::LogView;
+use super::view::{LogView, Segment};
 use super::wal::{self, WalFileAllocator, WalPosition};
-use super::{DamagedLog, GroupId};
+use super::{DamagedLog, GroupId, IsOnlyCopy, KeptRecords, StorageOptions};
 use crate::model::{Bug, SyncMode, TopicId};
 use crate::node::planted_bugs;
 use scan::WalReader;
@@ -95,7 +96,7 @@ pub fn recover(
     disk: &Arc<Disk>,
     file_cache: &Arc<SegmentFileCache>,
     allocator: &WalFileAllocator,
-    sync: SyncMode,
+    options: StorageOptions,
 ) -> io::Result<Recovered> {
     let reader = WalReader::new(disk.clone())?;
     let oldest = reader.numbers.first().copied().unwrap_or(1);
@@ -121,10 +122,10 @@ pub fn recover(
     };
     recovery.collect_evidence()?;
     let wal_position = match recovery.start()? {
-        ReplayStart::At(checkpoint) => recovery.resume(checkpoint, sync)?,
+        ReplayStart::At(checkpoint) => recovery.resume(checkpoint, options.sync)?,
         ReplayStart::Lost(what) => recovery.set_all_aside(&what)?,
     };
-    recovery.finish(wal_position)
+    recovery.finish(wal_position, options.is_only_copy)
 }
 
 impl Recovery {
@@ -197,22 +198,29 @@ impl Recovery {
 
     /// Loads the logs from the checkpoint and checks their segments.
     fn load(&mut self, checkpoint: Checkpoint) -> io::Result<()> {
-        let mut damaged = verify::verify_all(&self.file_cache, &checkpoint.groups)?;
-        if planted_bugs::planted(Bug::DamageIgnored) {
-            damaged.clear();
-        }
         for (id, (view, group_seq)) in checkpoint.groups {
             self.describe(id, &view);
             let written = FlushedLog::found(view, group_seq);
             self.segment_writer.groups.insert(id, written);
-            if let Some(what) = damaged.remove(&id)
-                && !self.restore(id)?
-            {
+        }
+        for (id, what) in self.damaged(|view| &view.segments)? {
+            if !self.restore(id)? {
                 self.truncate_damaged(id)?;
                 self.fail(id, what);
             }
         }
         Ok(())
+    }
+
+    /// The logs in which one of these segments is damaged, with what is wrong.
+    fn damaged(
+        &self,
+        segments_of: fn(&LogView) -> &[Segment],
+    ) -> io::Result<BTreeMap<GroupId, String>> {
+        if planted_bugs::planted(Bug::DamageIgnored) {
+            return Ok(BTreeMap::new());
+        }
+        verify::verify_all(&self.file_cache, &self.segment_writer.groups, segments_of)
     }
 
     fn describe(&mut self, id: GroupId, view: &LogView) {
@@ -344,12 +352,17 @@ impl Recovery {
         }
     }
 
-    fn finish(mut self, wal_position: WalPosition) -> io::Result<Recovered> {
+    fn finish(
+        mut self,
+        wal_position: WalPosition,
+        is_only_copy: IsOnlyCopy,
+    ) -> io::Result<Recovered> {
         self.fail_unknown();
         for (id, failed) in std::mem::take(&mut self.failed) {
             self.keep_valid_part(id, failed)?;
         }
-        let snapshots = self.find_snapshots()?;
+        let mut snapshots = self.find_snapshots()?;
+        self.repair_compacted(&mut snapshots, is_only_copy)?;
         if self.damage.is_empty() && !self.may_have_lost_logs {
             self.remove_orphans()?;
         } else {
@@ -419,7 +432,7 @@ impl Recovery {
                 .extend(damaged.into_iter().map(|what| DamagedLog {
                     group: id,
                     what,
-                    kept_up_to,
+                    kept: KeptRecords::Before(kept_up_to),
                 }));
             all.insert(id, snapshots);
         }

@@ -11,6 +11,7 @@ use crate::node::storage::group::directory;
 use crate::node::storage::index_row::{IndexRow, ROW};
 use crate::node::storage::record::EntryKind;
 use crate::node::storage::segment_file_cache::SegmentFileCache;
+use crate::node::storage::segment_writer::FlushedLog;
 use crate::node::storage::view::{LogView, Segment};
 use crate::node::storage::{GroupId, damaged};
 
@@ -22,13 +23,14 @@ const BYTES_AT_ONCE: u64 = 128 << 10;
 const PARALLEL_BYTES: u64 = 32 << 20;
 const MAX_THREADS: usize = 4;
 
-/// Checks all logs and returns what is wrong with the damaged ones. An error means that the disk
-/// failed.
+/// Checks some segments of all logs, and returns what is wrong with the damaged logs. An error means that
+/// the disk failed.
 pub fn verify_all(
     file_cache: &SegmentFileCache,
-    logs: &BTreeMap<GroupId, (LogView, u64)>,
+    logs: &BTreeMap<GroupId, FlushedLog>,
+    segments_of: fn(&LogView) -> &[Segment],
 ) -> io::Result<BTreeMap<GroupId, String>> {
-    let segments = logs.values().flat_map(|(view, _)| view.all_segments());
+    let segments = logs.values().flat_map(|log| segments_of(&log.view));
     let bytes: u64 = segments.map(|segment| segment.bytes).sum();
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = if bytes < PARALLEL_BYTES {
@@ -38,8 +40,8 @@ pub fn verify_all(
     };
     let verify_share = |first: usize| {
         let mut damaged = Vec::new();
-        for (id, (view, _)) in logs.iter().skip(first).step_by(threads) {
-            if let Some((_, error)) = first_damage(file_cache, *id, view)? {
+        for (id, FlushedLog { view, .. }) in logs.iter().skip(first).step_by(threads) {
+            if let Some((_, error)) = first_damage(file_cache, *id, view, segments_of(view))? {
                 damaged.push((*id, error.to_string()));
             }
         }
@@ -59,13 +61,14 @@ pub fn verify_all(
     Ok(damaged.into_iter().collect())
 }
 
-/// Returns the first damaged segment of a log, and what is wrong with it.
+/// Returns the first of a log's `segments` that is damaged, and what is wrong with it.
 pub fn first_damage<'a>(
     file_cache: &SegmentFileCache,
     id: GroupId,
-    view: &'a LogView,
+    view: &LogView,
+    segments: &'a [Segment],
 ) -> io::Result<Option<(&'a Segment, io::Error)>> {
-    for segment in view.all_segments() {
+    for segment in segments {
         let check = SegmentCheck::new(file_cache, id, view, segment);
         match check.run(ROWS_AT_ONCE).1 {
             Ok(()) => {}
@@ -95,21 +98,20 @@ pub fn truncate_damaged(
     id: GroupId,
     view: &mut LogView,
 ) -> io::Result<Vec<Segment>> {
-    let Some((damaged, _)) = first_damage(file_cache, id, view)? else {
+    let Some((damaged, _)) = first_damage(file_cache, id, view, &view.segments)? else {
         return Ok(Vec::new());
     };
     let damaged = *damaged;
     let (last, _) = SegmentCheck::new(file_cache, id, view, &damaged).run(1);
-    let is_compacted = view.compacted.contains(&damaged);
     let rest = view.segments.iter();
-    let rest = rest.filter(|one| !is_compacted && one.first >= damaged.first);
+    let rest = rest.filter(|one| one.first >= damaged.first);
     let rest = rest.copied().collect();
     view.keep_before(&damaged, last.as_ref());
     Ok(rest)
 }
 
 /// Whether an error means that a file is damaged, and not that the disk failed.
-fn is_damage(error: &io::Error) -> bool {
+pub fn is_damage(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData

@@ -5,6 +5,7 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::node::storage::disk::{FaultPlan, simulate_power_loss};
+use crate::node::storage::view::Segment;
 use crate::protocol::records::{BatchHeader, Batches};
 
 /// Compaction keeps the batches at every third offset.
@@ -146,21 +147,60 @@ fn retention_removes_the_oldest_compacted_segments_first() {
     assert_eq!(offsets(&log), later);
 }
 
-#[test]
-fn a_damaged_compacted_segment_is_not_used() {
-    let dir = tempfile::tempdir().unwrap();
-    let storage = open(dir.path());
+/// Stores 200 records, compacts the first 156, and flips a bit in a file of the first compacted segment.
+fn damage_compacted(dir: &Path, file: fn(&Segment) -> String) {
+    let storage = open(dir);
     let log = records(&storage, 0);
-    fill(&log, 100).unwrap();
-    compact(&log, 52).unwrap();
+    fill(&log, 200).unwrap();
+    compact(&log, 156).unwrap();
+    purge(&log).unwrap();
     let segment = log.inner.lock().view.compacted[0];
-    let path = dir.path().join(&log.inner.directory);
-    let path = path.join(segment.data_file());
+    let path = dir.join(&log.inner.directory).join(file(&segment));
     storage.close().unwrap();
     drop((log, storage));
     let mut bytes = fs::read(&path).unwrap();
-    bytes[100] ^= 1;
+    bytes[30] ^= 1;
     fs::write(&path, bytes).unwrap();
+}
+
+#[test]
+fn the_only_copy_loses_only_the_damaged_block() {
+    for file in [Segment::data_file, Segment::row_file] {
+        let dir = tempfile::tempdir().unwrap();
+        damage_compacted(dir.path(), file);
+        let options = StorageOptions {
+            is_only_copy: |_| true,
+            ..OPTIONS
+        };
+        let (storage, damage) = Storage::open(dir.path(), options).unwrap();
+        let [
+            DamagedLog {
+                kept: KeptRecords::AllBut(gaps),
+                ..
+            },
+        ] = &damage[..]
+        else {
+            panic!("{damage:?}");
+        };
+        assert!(
+            gaps.len() == 1 && gaps[0].start == 0 && gaps[0].end < 156,
+            "{gaps:?}"
+        );
+        storage.close().unwrap();
+        drop(storage);
+        let storage = open(dir.path());
+        let log = records(&storage, 0);
+        let mut wanted = expected(156, 200);
+        wanted.retain(|offset| *offset >= gaps[0].end);
+        wanted.insert(0, gaps[0].end - 1);
+        assert_eq!((offsets(&log), log.state().lost), (wanted, None));
+    }
+}
+
+#[test]
+fn a_log_with_other_replicas_starts_again_if_a_compacted_segment_is_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    damage_compacted(dir.path(), Segment::data_file);
     let (storage, damage) = Storage::open(dir.path(), OPTIONS).unwrap();
     assert_eq!(damage.len(), 1);
     let log = records(&storage, 0);

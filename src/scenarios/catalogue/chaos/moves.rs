@@ -11,7 +11,7 @@ use crate::model::NodeId;
 use crate::scenarios::runner::{Mover, Placement};
 
 /// Number of partitions that move in a round.
-const PARTITIONS: usize = 3;
+const PARTITIONS: usize = 4;
 /// Number of requests for each of them.
 const REQUESTS: usize = 4;
 /// Time before a request, in ms. A move without faults takes about half of the longest one, so a request
@@ -34,15 +34,19 @@ enum MoveRequest {
     Cancel,
 }
 
-/// The requests for each partition that moves. `home` has the replicas that all partitions have now.
-pub fn draw(rng: &mut StdRng, nodes: &[NodeId], home: &[Placement]) -> Vec<Vec<TimedMove>> {
-    let partitions = home.choose_multiple(rng, PARTITIONS);
+/// The requests for each partition that moves. `home` has the present replicas, by topic. A partition of the
+/// first topic always moves.
+pub fn draw(rng: &mut StdRng, nodes: &[NodeId], home: &[Vec<Placement>]) -> Vec<Vec<TimedMove>> {
+    let topics = home[..1]
+        .iter()
+        .chain(home[1..].choose_multiple(rng, PARTITIONS - 1));
+    let partitions: Vec<_> = topics.filter_map(|topic| topic.choose(rng)).collect();
     let requests = |home| {
         (0..REQUESTS)
             .map(|number| draw_one(rng, nodes, home, number))
             .collect()
     };
-    partitions.map(requests).collect()
+    partitions.into_iter().map(requests).collect()
 }
 
 fn draw_one(rng: &mut StdRng, nodes: &[NodeId], home: &Placement, number: usize) -> TimedMove {

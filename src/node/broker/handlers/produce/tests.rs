@@ -5,6 +5,7 @@ use kafka_protocol::messages::{ApiKey, ResponseKind};
 
 use super::super::fixture::{Fixture, encodes_at_all_versions};
 use super::super::view::LeaderHint;
+use super::check::BatchValidator;
 use super::*;
 use crate::model::Settings;
 use crate::model::configs::{DynamicConfigs, TopicConfigs};

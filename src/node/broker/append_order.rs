@@ -1,0 +1,44 @@
+//! Keeps the appends of a connection in arrival order, although some requests wait before they enqueue them.
+
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// The token is cancelled when the last request that had to wait has enqueued its appends.
+#[derive(Debug, Default)]
+pub struct AppendOrder(Option<CancellationToken>);
+
+impl AppendOrder {
+    /// Whether all earlier requests have enqueued their appends.
+    pub fn is_clear(&self) -> bool {
+        self.0.as_ref().is_none_or(CancellationToken::is_cancelled)
+    }
+
+    /// Waits until [`Self::is_clear`]. Later requests wait until the guard is dropped.
+    pub fn next_turn(&mut self) -> impl Future<Output = DropGuard> + use<> {
+        let own = CancellationToken::new();
+        let (previous, guard) = (self.0.replace(own.clone()), own.drop_guard());
+        async move {
+            if let Some(previous) = previous {
+                previous.cancelled().await;
+            }
+            guard
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_turn_begins_when_the_previous_one_ends() {
+        let mut order = AppendOrder::default();
+        let (first, mut second) = (order.next_turn(), order.next_turn().boxed());
+        assert!((&mut second).now_or_never().is_none());
+        drop(first.now_or_never().unwrap());
+        assert!(!order.is_clear());
+        drop(second.now_or_never().unwrap());
+        assert!(order.is_clear());
+    }
+}

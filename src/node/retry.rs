@@ -1,0 +1,82 @@
+//! Lists the work that this node keeps retrying, for `status`.
+//!
+//! The list belongs to the process, as the log does, so that any component can add to it.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use super::metadata::MetadataImage;
+use crate::model::{GroupId, LastingRetry, NodeId};
+
+/// Shorter retries are normal, for example during an election.
+const SHOWN_AFTER: Duration = Duration::from_secs(2);
+
+static FAILING: Mutex<BTreeMap<u64, FailingWork>> = Mutex::new(BTreeMap::new());
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+struct FailingWork {
+    what: &'static str,
+    group: GroupId,
+    why: String,
+    since: Instant,
+}
+
+/// Keeps work in the list from its first failure until [`Self::end`], or until it is dropped.
+#[derive(Debug, Default)]
+pub struct Retry(Option<u64>);
+
+impl Retry {
+    /// `what` completes "tries to ... of orders/0".
+    pub fn failed(&mut self, what: &'static str, group: GroupId, why: impl Display) {
+        let id = *self
+            .0
+            .get_or_insert_with(|| NEXT_ID.fetch_add(1, Ordering::Relaxed));
+        let (why, mut failing) = (why.to_string(), failing());
+        let since = failing
+            .get(&id)
+            .map_or_else(Instant::now, |work| work.since);
+        failing.insert(
+            id,
+            FailingWork {
+                what,
+                group,
+                why,
+                since,
+            },
+        );
+    }
+
+    pub fn end(&mut self) {
+        if let Some(id) = self.0.take() {
+            failing().remove(&id);
+        }
+    }
+}
+
+impl Drop for Retry {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+fn failing() -> MutexGuard<'static, BTreeMap<u64, FailingWork>> {
+    FAILING.lock().expect("no holder panics")
+}
+
+/// The work that has failed for longer than usual.
+pub fn lasting(node: NodeId, image: &MetadataImage) -> Vec<LastingRetry> {
+    let failing = failing();
+    let lasting = failing
+        .values()
+        .filter(|work| work.since.elapsed() >= SHOWN_AFTER);
+    let describe = |work: &FailingWork| LastingRetry {
+        node,
+        what: format!("{} of {}", work.what, image.name_of(work.group)),
+        why: work.why.clone(),
+        for_ms: work.since.elapsed().as_millis() as u64,
+    };
+    lasting.map(describe).collect()
+}

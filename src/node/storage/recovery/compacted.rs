@@ -1,0 +1,168 @@
+//! Repairs logs with a damaged compacted segment.
+//!
+//! Raft cannot resend compacted records as entries. So a log that has other replicas starts again empty,
+//! and gets the leader's segments with a snapshot. The only copy of a log loses just the damaged blocks.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::{Recovery, verify};
+use crate::node::storage::epochs::EpochTable;
+use crate::node::storage::group::directory;
+use crate::node::storage::index_row::{IndexRow, ROW};
+use crate::node::storage::snapshots::SnapshotFiles;
+use crate::node::storage::view::Segment;
+use crate::node::storage::{DamagedLog, GroupId, IsOnlyCopy, KeptRecords, StoredMembers};
+use crate::protocol::records::{BatchBuilder, emptied, patch};
+
+impl Recovery {
+    pub fn repair_compacted(
+        &mut self,
+        snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,
+        is_only_copy: IsOnlyCopy,
+    ) -> io::Result<()> {
+        for (id, what) in self.damaged(|view| &view.compacted)? {
+            if self
+                .newest_members(id, snapshots.get(&id))?
+                .is_some_and(is_only_copy)
+            {
+                self.drop_damaged_blocks(id)?;
+            } else {
+                snapshots.remove(&id);
+                self.start_again(id, &what)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if the log may have lost its newest membership.
+    fn newest_members(
+        &self,
+        id: GroupId,
+        snapshots: Option<&SnapshotFiles>,
+    ) -> io::Result<Option<StoredMembers>> {
+        let view = &self.segment_writer.groups[&id].view;
+        if view.lost.is_some() {
+            return Ok(None);
+        }
+        if let Some(entry) = view.members.values().next_back() {
+            return Ok(Some(StoredMembers::Entry(entry.clone())));
+        }
+        let newest = snapshots.map(SnapshotFiles::newest).transpose()?.flatten();
+        Ok(newest.map(|(_, state)| StoredMembers::Snapshot(state)))
+    }
+
+    /// Replaces each damaged segment by a copy of its valid blocks. Its files are kept in `<group>.bad-<n>`.
+    fn drop_damaged_blocks(&mut self, id: GroupId) -> io::Result<()> {
+        let mut view = self.segment_writer.groups[&id].view.clone();
+        let directory = directory(id);
+        let bad = self.disk.unused_bad_name(&directory);
+        self.disk.create_dir(&bad)?;
+        for damaged in &mut view.compacted {
+            let what = match verify::check_segment(&self.file_cache, id, damaged) {
+                Err(error) if verify::is_damage(&error) => format!("{error}; kept in {bad}"),
+                other => {
+                    other?;
+                    continue;
+                }
+            };
+            self.highest_number += 1;
+            let mut copy = SegmentCopy::new(id, damaged, self.highest_number);
+            let mut gaps = Vec::new();
+            for (row, block) in self.valid_blocks(id, damaged)? {
+                gaps.extend(copy.skip_to(row.base_offset, &view.terms));
+                copy.add(&block, row.records, row.max_timestamp);
+            }
+            gaps.extend(copy.skip_to(damaged.end_offset, &view.terms));
+            let names = [damaged.data_file(), damaged.row_file()];
+            for name in &names {
+                self.disk
+                    .link(&format!("{directory}/{name}"), &format!("{bad}/{name}"))?;
+            }
+            self.segment_writer.discard(id, &names);
+            *damaged = copy.segment;
+            self.disk
+                .replace(&format!("{directory}/{}", damaged.data_file()), &copy.data)?;
+            self.disk
+                .replace(&format!("{directory}/{}", damaged.row_file()), &copy.rows)?;
+            self.damage.push(DamagedLog {
+                group: id,
+                what,
+                kept: KeptRecords::AllBut(gaps),
+            });
+        }
+        self.segment_writer
+            .groups
+            .entry(id)
+            .and_modify(|log| log.view = view);
+        Ok(())
+    }
+
+    fn valid_blocks(&self, id: GroupId, segment: &Segment) -> io::Result<Vec<(IndexRow, Bytes)>> {
+        let (directory, mut blocks) = (directory(id), Vec::new());
+        for index in segment.first..=segment.last.index {
+            let rows = self.file_cache.rows(id, &directory, segment, index, 1);
+            match rows
+                .and_then(|rows| Ok((rows[0], self.file_cache.data(&directory, segment, &rows)?)))
+            {
+                Ok(block) => blocks.push(block),
+                Err(error) if verify::is_damage(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(blocks)
+    }
+}
+
+/// The content of the files of a new compacted segment.
+struct SegmentCopy {
+    id: GroupId,
+    segment: Segment,
+    data: Vec<u8>,
+    rows: Vec<u8>,
+}
+
+impl SegmentCopy {
+    fn new(id: GroupId, of: &Segment, number: u64) -> Self {
+        let segment = Segment {
+            number,
+            bytes: 0,
+            end_offset: of.base_offset,
+            ..*of
+        };
+        Self {
+            id,
+            segment,
+            data: Vec::new(),
+            rows: Vec::new(),
+        }
+    }
+
+    /// Covers the offsets before `end` with empty batches, so that consumers get past them. Returns these
+    /// offsets, if there are any.
+    fn skip_to(&mut self, end: i64, terms: &EpochTable) -> Option<Range<i64>> {
+        let skipped = self.segment.end_offset..end;
+        while self.segment.end_offset < end {
+            let offsets = u32::try_from(end - self.segment.end_offset).unwrap_or(u32::MAX);
+            let last = self.segment.end_offset + i64::from(offsets) - 1;
+            let mut batch = BatchBuilder::new();
+            batch.push(-1, None, None, &[]);
+            let mut batch = emptied(&batch.build()).to_vec();
+            patch(&mut batch, last, terms.at(last).unwrap_or(0));
+            self.add(&batch, offsets, -1);
+        }
+        (!skipped.is_empty()).then_some(skipped)
+    }
+
+    fn add(&mut self, block: &[u8], offsets: u32, max_timestamp: i64) {
+        let number = (self.rows.len() / ROW) as u64;
+        let row = self
+            .segment
+            .add_block(number, block, offsets, max_timestamp);
+        row.encode(self.id, &mut self.rows);
+        self.data.extend(block);
+    }
+}

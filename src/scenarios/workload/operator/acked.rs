@@ -1,0 +1,161 @@
+//! The acked records of a partition that may lose records on purpose, and their comparison with a replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::{RETENTION_MS, Removal};
+use crate::protocol::records::Record;
+
+/// What a replica has returned.
+#[derive(Debug, Default)]
+pub struct ReplicaLog {
+    pub start: i64,
+    pub records: BTreeMap<i64, Record>,
+    /// The end of the read, in ms since the Unix epoch.
+    pub read_at: i64,
+}
+
+#[derive(Debug, Default)]
+pub struct AckedRecords {
+    pub records: BTreeMap<i64, Record>,
+    /// The keys of tombstones without an ack. They may have removed any record of their key.
+    pub doubtful_keys: BTreeSet<Option<Bytes>>,
+    /// The highest offset in a DeleteRecords request.
+    pub requested_start: i64,
+    /// The highest offset in a DeleteRecords request that has succeeded.
+    pub acked_start: i64,
+}
+
+impl AckedRecords {
+    pub fn end(&self) -> i64 {
+        self.records
+            .last_key_value()
+            .map_or(0, |(offset, _)| offset + 1)
+    }
+
+    /// Checks that the replica has each acked record that nothing may have removed. Returns the number of
+    /// removed records.
+    pub fn check(&self, log: &ReplicaLog, removal: Removal) -> Result<usize, String> {
+        let mut removed = 0;
+        for (offset, acked) in &self.records {
+            match log.records.get(offset) {
+                Some(found) if found == acked => {}
+                Some(_) => {
+                    return Err(format!(
+                        "offset {offset} has another record than the acked one"
+                    ));
+                }
+                None if self.may_lack(acked, log, removal) => removed += 1,
+                None => return Err(format!("the acked record at offset {offset} is lost")),
+            }
+        }
+        Ok(removed)
+    }
+
+    fn may_lack(&self, acked: &Record, log: &ReplicaLog, removal: Removal) -> bool {
+        let is_before_start = acked.offset < log.start;
+        match removal {
+            Removal::Retention => is_before_start && acked.timestamp + RETENTION_MS <= log.read_at,
+            Removal::DeleteRecords => is_before_start && acked.offset < self.requested_start,
+            Removal::DeleteTopic => false,
+            Removal::Compaction => {
+                let is_same = |(_, other): (&i64, &Record)| other.key == acked.key;
+                let has_older = log.records.range(..acked.offset).any(is_same);
+                let is_replaced = [&self.records, &log.records]
+                    .iter()
+                    .any(|records| records.range(acked.offset + 1..).any(is_same));
+                // A tombstone must outlast the older records of its key.
+                is_replaced
+                    || (acked.value.is_none() && !has_older)
+                    || self.doubtful_keys.contains(&acked.key)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Acks a value of `a`, one of `b`, a tombstone of `a` and another value of `b`, at time 0.
+    fn acked() -> AckedRecords {
+        let records = (0..).zip([
+            ("a", Some("1")),
+            ("b", Some("2")),
+            ("a", None),
+            ("b", Some("3")),
+        ]);
+        let record = |(offset, (key, value)): (i64, (&'static str, Option<&'static str>))| {
+            let (key, value) = (Some(key.into()), value.map(Bytes::from));
+            (
+                offset,
+                Record {
+                    offset,
+                    timestamp: 0,
+                    key,
+                    value,
+                    headers: Vec::new(),
+                },
+            )
+        };
+        AckedRecords {
+            records: records.map(record).collect(),
+            ..AckedRecords::default()
+        }
+    }
+
+    fn log(start: i64, offsets: &[i64]) -> ReplicaLog {
+        let mut records = acked().records;
+        records.retain(|offset, _| offsets.contains(offset));
+        ReplicaLog {
+            start,
+            records,
+            read_at: 0,
+        }
+    }
+
+    #[test]
+    fn compaction_keeps_the_last_value_of_a_key_and_revives_none() {
+        let check = |offsets| acked().check(&log(0, offsets), Removal::Compaction).ok();
+        assert_eq!((check(&[2, 3]), check(&[3])), (Some(2), Some(3)));
+        assert_eq!((check(&[1, 2]), check(&[0, 3])), (None, None));
+    }
+
+    #[test]
+    fn retention_removes_only_old_records_from_the_front() {
+        let check = |log, read_at| {
+            acked()
+                .check(&ReplicaLog { read_at, ..log }, Removal::Retention)
+                .ok()
+        };
+        assert_eq!(check(log(2, &[2, 3]), RETENTION_MS), Some(2));
+        assert_eq!(check(log(2, &[2, 3]), RETENTION_MS - 1), None);
+        assert_eq!(check(log(0, &[0, 2, 3]), RETENTION_MS), None);
+    }
+
+    #[test]
+    fn delete_records_removes_no_more_than_requested() {
+        let acked = AckedRecords {
+            requested_start: 1,
+            ..acked()
+        };
+        assert_eq!(
+            acked.check(&log(1, &[1, 2, 3]), Removal::DeleteRecords),
+            Ok(1)
+        );
+        assert!(
+            acked
+                .check(&log(2, &[2, 3]), Removal::DeleteRecords)
+                .is_err()
+        );
+    }
+
+    #[test]
+    fn an_acked_offset_keeps_its_record() {
+        let mut log = log(0, &[0, 1, 2, 3]);
+        assert_eq!(acked().check(&log, Removal::DeleteTopic), Ok(0));
+        log.records.get_mut(&1).unwrap().value = None;
+        assert!(acked().check(&log, Removal::DeleteTopic).is_err());
+    }
+}

@@ -1,0 +1,319 @@
+//! A client that writes to a topic of its own, and has records of it removed.
+//!
+//! The checker requires every acked record, so this topic is not in the history. The operator compares each
+//! replica with its acks itself, and records a difference as a failed expectation.
+
+mod acked;
+mod verify;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::{InitProducerIdResponse, TransactionalId};
+use kafka_protocol::protocol::StrBytes;
+use rand::rngs::StdRng;
+use rand::seq::IteratorRandom;
+use rand::{Rng, SeedableRng};
+
+use super::RunContext;
+use super::outcome::produced;
+use crate::client::admin::{Admin, CoordinatorOf, NewTopic, ProducerIdentity};
+use crate::client::producer::{Acks, now_ms, produce_request};
+use crate::client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
+use crate::client::{Connection, ErrorCode};
+use crate::model::TopicId;
+use crate::protocol::records::{BatchBuilder, Record};
+use acked::AckedRecords;
+
+const RETENTION_MS: i64 = 3000;
+/// Shorter than most faults, so that requests also end without a result.
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// Pause between two operations.
+const PAUSE: Duration = Duration::from_millis(50);
+/// The share of operations that write a record.
+const WRITES: f64 = 0.8;
+/// The share of tombstones among the records.
+const TOMBSTONES: f64 = 0.1;
+/// This many keys are in use at once. After as many writes, a new one replaces the oldest.
+const KEYS: u64 = 5;
+const MOST_PARTITIONS: u32 = 3;
+/// Longer than the scenario waits for the transactional id, so that no timeout ends a transaction for it.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// Why a request has failed, as the last status of a wait.
+type Attempt<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// What removes the records of a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    Compaction,
+    Retention,
+    DeleteRecords,
+    /// The topic gets more partitions. Then it is deleted during a transaction, and created again with one.
+    DeleteTopic,
+}
+
+impl Removal {
+    pub const ALL: [Self; 4] = [
+        Self::Compaction,
+        Self::Retention,
+        Self::DeleteRecords,
+        Self::DeleteTopic,
+    ];
+
+    fn topic_suffix(self) -> &'static str {
+        match self {
+            Self::Compaction => "compacted",
+            Self::Retention => "expiring",
+            Self::DeleteRecords => "truncated",
+            Self::DeleteTopic => "resized",
+        }
+    }
+
+    fn configs(self) -> Vec<(&'static str, String)> {
+        match self {
+            Self::Compaction => vec![
+                ("cleanup.policy", "compact".into()),
+                ("max.compaction.lag.ms", "500".into()),
+                ("delete.retention.ms", "1000".into()),
+            ],
+            Self::Retention => vec![
+                ("retention.ms", RETENTION_MS.to_string()),
+                ("segment.ms", "1000".into()),
+            ],
+            Self::DeleteRecords | Self::DeleteTopic => Vec::new(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Operator {
+    context: RunContext,
+    pub topic: String,
+    pub removal: Removal,
+    /// `None` from the request to delete the topic until its creation has succeeded.
+    id: Option<TopicId>,
+    /// One for each partition whose creation has succeeded.
+    partitions: Vec<AckedRecords>,
+    writes: u64,
+    rng: StdRng,
+}
+
+impl Operator {
+    /// The first [`Self::verify`] creates the topic.
+    pub fn new(context: &RunContext, prefix: &str, removal: Removal, seed: u64) -> Self {
+        Self {
+            context: context.clone(),
+            topic: format!("{prefix}-{}", removal.topic_suffix()),
+            removal,
+            id: None,
+            partitions: Vec::new(),
+            writes: 0,
+            rng: StdRng::seed_from_u64(seed),
+        }
+    }
+
+    /// Runs operations until the future is dropped, which is safe at any time. Any of them may fail.
+    pub async fn run(&mut self) -> Infallible {
+        loop {
+            let _any_result = self.operate().await;
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    async fn operate(&mut self) -> Attempt {
+        let (began, count) = (self.context.recorder.now(), self.partitions.len() as u32);
+        let is_write = self.rng.random_bool(WRITES);
+        match self.removal {
+            _ if self.id.is_none() => self.create_again().await?,
+            Removal::DeleteRecords if !is_write => self.delete_records().await?,
+            Removal::DeleteTopic if !is_write && count < MOST_PARTITIONS => {
+                self.add_partition().await?
+            }
+            Removal::DeleteTopic if !is_write => {
+                self.begin_transaction().await?;
+                self.create_again().await?;
+            }
+            _ => {
+                let partition = self.rng.random_range(0..count);
+                return self.write(partition).await;
+            }
+        }
+        self.context.recorder.record_operation(began);
+        Ok(())
+    }
+
+    async fn write(&mut self, partition: u32) -> Attempt {
+        let leader = Connection::open(self.leader(partition).await?.addr(), self.timeout()).await?;
+        let (mut record, mut batch) = (self.next_record(), BatchBuilder::new());
+        batch.push(
+            record.timestamp,
+            record.key.as_deref(),
+            record.value.as_deref(),
+            &[],
+        );
+        let timeout = self.timeout();
+        let request = produce_request(
+            &self.topic,
+            [(partition, batch.build())],
+            Acks::All,
+            timeout,
+        );
+        let acked = &mut self.partitions[partition as usize];
+        let is_newly_doubtful =
+            record.value.is_none() && acked.doubtful_keys.insert(record.key.clone());
+        let answer = leader.call(request, timeout).await?;
+        let (code, offset) =
+            produced(&answer, &self.topic, partition).ok_or("the response lacks the partition")?;
+        check(code)?;
+        if is_newly_doubtful {
+            acked.doubtful_keys.remove(&record.key);
+        }
+        if offset < acked.end() {
+            let why = format!(
+                "{}-{partition} acked offset {offset} after offset {}",
+                self.topic,
+                acked.end() - 1
+            );
+            self.context
+                .recorder
+                .record_broken("acked offsets increase", why);
+        }
+        record.offset = offset;
+        acked.records.insert(offset, record);
+        Ok(())
+    }
+
+    fn next_record(&mut self) -> Record {
+        self.writes += 1;
+        let key = self.writes / KEYS + self.rng.random_range(0..KEYS);
+        let value =
+            (!self.rng.random_bool(TOMBSTONES)).then(|| Bytes::from(self.writes.to_string()));
+        Record {
+            offset: -1,
+            timestamp: now_ms(),
+            key: Some(key.to_string().into()),
+            value,
+            headers: Vec::new(),
+        }
+    }
+
+    /// Deletes about half of the records.
+    async fn delete_records(&mut self) -> Attempt {
+        let leader = self.leader(0).await?;
+        let acked = &mut self.partitions[0];
+        let offset = (acked.acked_start + acked.end() + 1) / 2;
+        acked.requested_start = acked.requested_start.max(offset);
+        leader.delete_records(&self.topic, 0, offset).await?;
+        acked.acked_start = offset;
+        Ok(())
+    }
+
+    async fn add_partition(&mut self) -> Attempt {
+        let (broker, count) = (self.any_broker().await?, self.partitions.len() as u32 + 1);
+        match broker.create_partitions(&self.topic, count).await {
+            // An earlier request without a result has added it.
+            Err(error) if error.code() == Some(ErrorCode::INVALID_PARTITIONS) => {
+                drop(self.leader(count - 1).await?)
+            }
+            other => other?,
+        }
+        self.partitions.push(AckedRecords::default());
+        Ok(())
+    }
+
+    /// Deletes the topic if it exists, and creates it with one partition and a replica on every node.
+    async fn create_again(&mut self) -> Attempt {
+        let broker = self.any_broker().await?;
+        let view = broker.metadata(Some(&[&self.topic])).await?;
+        self.id = None;
+        if let Some(id) = view.topic(&self.topic).and_then(|topic| topic.id) {
+            broker.delete_topic_id(id).await?;
+        }
+        let configs = self.removal.configs().into_iter();
+        let topic = NewTopic {
+            name: self.topic.clone(),
+            partitions: Some(1),
+            replication_factor: Some(self.context.brokers.len() as u16),
+            configs: configs
+                .map(|(key, value)| (key.to_owned(), value))
+                .collect(),
+        };
+        self.id = broker.create_topic(topic).await?;
+        self.partitions = vec![AckedRecords::default()];
+        Ok(())
+    }
+
+    /// Aborts the last transaction, and begins one on all partitions. Also returns its coordinator.
+    async fn begin_transaction(&mut self) -> Attempt<(TransactionalProducer, Connection)> {
+        let (broker, timeout) = (self.any_broker().await?, self.timeout());
+        let found = broker
+            .find_coordinator(CoordinatorOf::TransactionalId, &self.topic)
+            .await?;
+        let coordinator = Connection::open(found.addr, timeout).await?;
+        let id = TransactionalId(StrBytes::from_string(self.topic.clone()));
+        let InitProducerIdResponse {
+            error_code,
+            producer_id,
+            producer_epoch,
+            ..
+        } = coordinator
+            .call(init_request(&id, TRANSACTION_TIMEOUT), timeout)
+            .await?;
+        check(error_code)?;
+        let identity = ProducerIdentity {
+            id: producer_id.0,
+            epoch: producer_epoch,
+        };
+        let producer = TransactionalProducer {
+            id,
+            protocol: TransactionProtocol::Classic,
+            identity,
+        };
+        let request = producer.add_partitions(&self.topic, self.partitions.len() as u32);
+        let topics = coordinator
+            .call(request, timeout)
+            .await?
+            .results_by_topic_v3_and_below;
+        let mut partitions = topics.iter().flat_map(|topic| &topic.results_by_partition);
+        partitions.try_for_each(|partition| check(partition.partition_error_code))?;
+        Ok((producer, coordinator))
+    }
+
+    /// Connects to a broker that lists itself as the leader, and not of an earlier topic of this name.
+    async fn leader(&mut self, partition: u32) -> Attempt<Admin> {
+        let broker = self.any_broker().await?;
+        let addr = self.leader_according_to(&broker, partition).await?;
+        let leader = Admin::connect(addr, self.timeout()).await?;
+        if self.leader_according_to(&leader, partition).await? != addr {
+            return Err("the leader has changed".into());
+        }
+        Ok(leader)
+    }
+
+    async fn leader_according_to(&self, broker: &Admin, partition: u32) -> Attempt<SocketAddr> {
+        let view = broker.metadata(Some(&[&self.topic])).await?;
+        let is_current = view
+            .topic(&self.topic)
+            .is_some_and(|topic| topic.id == self.id);
+        let leader = view.leader(&self.topic, partition).filter(|_| is_current);
+        let addr = leader.and_then(|leader| self.context.brokers.get(&leader).copied());
+        Ok(addr
+            .ok_or_else(|| format!("{} lists no leader of partition {partition}", broker.addr()))?)
+    }
+
+    async fn any_broker(&mut self) -> Attempt<Admin> {
+        let addr = self.context.brokers.values().choose(&mut self.rng);
+        Ok(Admin::connect(*addr.expect("a cluster has a broker"), self.timeout()).await?)
+    }
+
+    fn timeout(&self) -> Duration {
+        self.context.recorder.timeout(TIMEOUT)
+    }
+}
+
+fn check(code: i16) -> Attempt {
+    Ok(ErrorCode::check(code).map_err(|code| code.to_string())?)
+}

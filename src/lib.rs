@@ -14,3 +14,5 @@ pub mod scenarios;
 pub mod supervisor;
 
 pub use cli::main;
+#[cfg(fuzzing)]
+pub use node::damage_and_recover;

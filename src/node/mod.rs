@@ -32,6 +32,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::model::{NodeExit, NodeReport, NodeSpec};
 
 use self::report::report;
+#[cfg(fuzzing)]
+pub use self::storage::fuzz::damage_and_recover;
 
 /// Upper limit for a node's worker threads. More threads would only wake each other more often.
 const MOST_WORKERS: usize = 4;

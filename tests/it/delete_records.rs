@@ -3,9 +3,12 @@
 //! Invariant: the log start of a partition never moves back, and no record before it can be read.
 
 use chronik_dev::client::Connection;
+use chronik_dev::client::admin::NewTopic;
 use chronik_dev::client::admin::{Admin, OffsetSpec};
 use chronik_dev::client::consumer::{FetchOptions, Position, fetch_request};
+use chronik_dev::client::producer::{Acks, now_ms, produce_request};
 use chronik_dev::model::NodeId;
+use chronik_dev::protocol::records::BatchBuilder;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -150,4 +153,45 @@ async fn retention_deletes_the_records_of_a_topic_that_fills_no_segment() {
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn retention_deletes_old_compacted_records_while_new_ones_arrive() {
+    let cluster =
+        Cluster::up_with(Data::Ephemeral, &["log.retention.check.interval.ms=1000"]).await;
+    let configs = [
+        ("cleanup.policy", "compact,delete"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("retention.ms", "4000"),
+        ("segment.bytes", "1048576"),
+    ];
+    let topic = NewTopic {
+        name: "both".to_owned(),
+        partitions: Some(1),
+        replication_factor: Some(3),
+        configs: configs
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into(),
+    };
+    cluster.create(topic).await;
+    cluster.in_sync("both").await;
+    let leader = cluster.leader("both", 0).await;
+    let connection = Connection::connect(cluster.kafka(leader), SOON)
+        .await
+        .unwrap();
+    let mut keys = 0_u32..;
+    until("the log start moves", async || {
+        let (mut batch, key) = (BatchBuilder::new(), keys.next().unwrap().to_be_bytes());
+        batch.push(now_ms(), Some(&key), Some(&vec![0; 20_000]), &[]);
+        let request = produce_request("both", [(0, batch.build())], Acks::All, SOON);
+        let answer = connection
+            .call(request, SOON)
+            .await
+            .map_err(|error| error.to_string())?;
+        let written = &answer.responses[0].partition_responses[0];
+        (written.log_start_offset > 0)
+            .then_some(())
+            .ok_or(format!("{written:?}"))
+    })
+    .await;
 }

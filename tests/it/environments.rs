@@ -1,6 +1,7 @@
 //! The launcher in CI containers and under other programs: odd directories, signals and process 1.
 
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -21,6 +22,24 @@ fn run_works_without_a_home_that_can_be_written() {
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", talk(&output));
+}
+
+#[test]
+fn without_a_home_no_cluster_is_stored_where_others_can_write() {
+    let (user, temp) = (User::new(), tempfile::tempdir().unwrap());
+    let shared = temp.path().join("chronik-dev");
+    std::fs::create_dir_all(shared.join("clusters")).unwrap();
+    std::fs::set_permissions(&shared, PermissionsExt::from_mode(0o777)).unwrap();
+    for words in [&["up", "-d", "--nodes", "1"][..], &["down"]] {
+        let mut command = user.command(words);
+        command
+            .env_remove("XDG_DATA_HOME")
+            .env_remove("HOME")
+            .env("TMPDIR", temp.path());
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{}", talk(&output));
+    }
+    assert!(!shared.join("clusters/dev").exists());
 }
 
 #[test]

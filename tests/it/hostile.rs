@@ -5,6 +5,9 @@
 
 use std::net::SocketAddr;
 
+use chronik_dev::client::Connection;
+use chronik_dev::client::producer::{Acks, produce_request};
+use chronik_dev::protocol::records::{BatchBuilder, Compression};
 use chronik_dev::scenarios::workload::LoadProfile;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -203,4 +206,28 @@ async fn only_this_machine_reads_metrics() {
     })
     .await;
     hurt_nobody(&cluster).await;
+}
+
+#[tokio::test]
+async fn compressed_and_plain_batches_of_a_connection_keep_their_order() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic("mixed", 1).await;
+    let leader = cluster.kafka(cluster.leader("mixed", 0).await);
+    let connection = Connection::connect(leader, SOON).await.unwrap();
+    let mut responses = Vec::new();
+    for (codec, size) in [
+        (Compression::Zstd, 32 << 20),
+        (Compression::None, 1),
+        (Compression::Gzip, 1),
+    ] {
+        let mut batch = BatchBuilder::new().compression(codec);
+        batch.push(0, None, Some(&vec![0; size]), &[]);
+        let request = produce_request("mixed", [(0, batch.build())], Acks::All, SOON);
+        responses.push(connection.send(request).await.unwrap());
+    }
+    for (offset, response) in (0..).zip(responses) {
+        let answer = response.within(SOON).await.unwrap();
+        let written = &answer.responses[0].partition_responses[0];
+        assert_eq!((written.error_code, written.base_offset), (0, offset));
+    }
 }

@@ -8,7 +8,7 @@ use chronik_dev::model::NodeId;
 
 use crate::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::wait::until;
-use crate::{consume, produce};
+use crate::{consume, offsets, produce};
 
 const ORDERS: (&str, u32) = ("orders", 0);
 
@@ -139,6 +139,16 @@ async fn a_move_to_a_node_that_is_down_can_be_cancelled_once() {
         reassign(&cluster, &[three]).await
     })
     .await;
+    until("status names the move", async || {
+        let retries = cluster.status().await.retries;
+        let found: Vec<_> = retries
+            .iter()
+            .map(|retry| (&*retry.what, &*retry.why))
+            .collect();
+        let is_named = found == [("move the replicas of orders/0", "node-3 is down")];
+        is_named.then_some(()).ok_or(format!("{found:?}"))
+    })
+    .await;
     request(&cluster, None).await.unwrap();
     cluster.run("start 3").await;
     has_moved(&cluster, &[one, two]).await;
@@ -149,6 +159,7 @@ async fn a_move_to_a_node_that_is_down_can_be_cancelled_once() {
         }
     })
     .await;
+    assert_eq!(cluster.status().await.retries, []);
     assert_eq!(consume::all(&cluster, ORDERS.0, ORDERS.1).await.len(), 1);
 }
 
@@ -188,4 +199,40 @@ async fn a_damaged_replica_recovers_although_its_log_names_former_voters() {
     cluster.up_again().await;
     has_moved(&cluster, &[one]).await;
     cluster.run("produce orders --count 1").await;
+}
+
+#[tokio::test]
+async fn a_coordinator_works_after_its_partition_has_left_and_returned() {
+    const OFFSETS: &str = "__consumer_offsets";
+    let cluster = Cluster::up_with(Data::Ephemeral, &["offsets.topic.num.partitions=1"]).await;
+    cluster.create_topic(ORDERS.0, 1).await;
+    let commit = async |offset| {
+        let found = offsets::coordinator(cluster.kafka(NODES[0]), "billing").await?;
+        offsets::commit(found.addr, "billing", ORDERS.0, offset).await
+    };
+    let admin = cluster.controller().await;
+    for offset in 0..4 {
+        until("the group commits", async || {
+            commit(offset).await.map_err(|error| error.to_string())
+        })
+        .await;
+        for node in [NODES[1], NODES[0]] {
+            until("the partition moves", async || {
+                let sent = admin.reassign(OFFSETS, 0, Some(&[node])).await;
+                sent.map_err(|error| error.to_string())
+            })
+            .await;
+            until("the move ends", async || {
+                match admin.reassignments().await {
+                    Ok(moving) if moving.is_empty() => Ok(()),
+                    other => Err(format!("{other:?}")),
+                }
+            })
+            .await;
+        }
+    }
+    until("the group commits", async || {
+        commit(4).await.map_err(|error| error.to_string())
+    })
+    .await;
 }

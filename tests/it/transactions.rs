@@ -24,6 +24,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::cluster::{Cluster, Data, SOON, others};
+use crate::produce;
 use crate::wait::until;
 
 const TOPIC: &str = "orders";
@@ -95,9 +96,13 @@ struct Producer<'a> {
 
 impl<'a> Producer<'a> {
     async fn start(cluster: &'a Cluster) -> Self {
+        Self::with_timeout(cluster, TIMEOUT_MS).await
+    }
+
+    async fn with_timeout(cluster: &'a Cluster, timeout_ms: i32) -> Self {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(ID))
-            .with_transaction_timeout_ms(TIMEOUT_MS)
+            .with_transaction_timeout_ms(timeout_ms)
             .with_producer_id(ProducerId(-1))
             .with_producer_epoch(-1);
         until("a producer session", async || {
@@ -291,4 +296,39 @@ async fn committed_transactions_are_complete() {
     second.end(true).await.unwrap();
     shows(&cluster, &["a", "b", "c", "d"]).await;
     cluster.nobody_panicked();
+}
+
+#[tokio::test]
+async fn a_transaction_ends_after_its_topic_was_created_again_with_fewer_partitions() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    Producer::start(&cluster).await.write("open").await.unwrap();
+    cluster.run("topic delete orders").await;
+    cluster.create_topic(TOPIC, 1).await;
+    let mut next = Producer::start(&cluster).await;
+    next.write_to(0, "new").await.unwrap();
+    next.end(true).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_producer_aborts_and_goes_on_after_a_timeout() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    let mut producer = Producer::with_timeout(&cluster, 3000).await;
+    producer.write("late").await.unwrap();
+    let leader = cluster.kafka(cluster.leader(TOPIC, 0).await);
+    produce::one(leader, (TOPIC, 0), b"behind", SOON)
+        .await
+        .unwrap();
+    until("the coordinator aborts", async || {
+        let found = read(&cluster, 0).await?;
+        (found == ["behind"])
+            .then_some(())
+            .ok_or(format!("{found:?}"))
+    })
+    .await;
+    assert_eq!(producer.write("later").await, Err(INVALID_PRODUCER_EPOCH));
+    producer.end(false).await.unwrap();
+    producer.write("next").await.unwrap();
+    producer.end(true).await.unwrap();
 }

@@ -77,6 +77,11 @@ pub const BROKER: &[ConfigKey] = &[
         }),
         "How long records are kept, in whole hours; -1 for no limit.",
     ),
+    long(
+        "log.retention.check.interval.ms",
+        Computed(|scope| scope.settings.retention_check_ms().to_string()),
+        "How often retention removes old records, rounded up to whole seconds.",
+    ),
     int(
         "max.connections",
         Computed(|scope| scope.settings.max_connections().to_string()),

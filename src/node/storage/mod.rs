@@ -23,6 +23,8 @@ mod disk;
 mod engine;
 mod entries;
 mod epochs;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod group;
 mod index_row;
 mod log_start;

@@ -259,3 +259,24 @@ fn segments_before_the_log_start_are_purged() {
     assert_eq!((log.log_start(), point()), (60, None));
     assert_eq!((log.epoch_at(59), log.epoch_at(60)), (-1, 1));
 }
+
+#[test]
+fn a_segment_without_timestamps_expires_by_the_clock() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let log = records(&storage, 0);
+    for index in 0..30 {
+        let payload = Payload::Data(batch(1, -1, 100));
+        append(
+            &log,
+            vec![LogEntry {
+                at: at(1, index),
+                payload,
+            }],
+        );
+    }
+    log.save_snapshot(at(1, 25), b"state").unwrap();
+    let point = |now| log.retention_point(limits(now, 10_000, -1), 29);
+    let now = crate::node::now_ms();
+    assert_eq!((point(now), point(now + 60_000)), (None, Some(at(1, 25))));
+}

@@ -17,8 +17,8 @@ use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 
-use super::RunContext;
 use super::outcome::produced;
+use super::{ANSWER_WITHIN, RunContext};
 use crate::client::admin::{Admin, CoordinatorOf, NewTopic, ProducerIdentity};
 use crate::client::producer::{Acks, now_ms, produce_request};
 use crate::client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
@@ -29,7 +29,7 @@ use acked::AckedRecords;
 
 const RETENTION_MS: i64 = 3000;
 /// Shorter than most faults, so that requests also end without a result.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const TIMEOUT_IN_FAULTS: Duration = Duration::from_millis(500);
 /// Pause between two operations.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The share of operations that write a record.
@@ -98,6 +98,7 @@ pub struct Operator {
     /// One for each partition whose creation has succeeded.
     partitions: Vec<AckedRecords>,
     writes: u64,
+    timeout: Duration,
     rng: StdRng,
 }
 
@@ -111,12 +112,14 @@ impl Operator {
             id: None,
             partitions: Vec::new(),
             writes: 0,
+            timeout: ANSWER_WITHIN,
             rng: StdRng::seed_from_u64(seed),
         }
     }
 
     /// Runs operations until the future is dropped, which is safe at any time. Any of them may fail.
     pub async fn run(&mut self) -> Infallible {
+        self.timeout = TIMEOUT_IN_FAULTS;
         loop {
             let _any_result = self.operate().await;
             tokio::time::sleep(PAUSE).await;
@@ -310,7 +313,7 @@ impl Operator {
     }
 
     fn timeout(&self) -> Duration {
-        self.context.recorder.timeout(TIMEOUT)
+        self.context.recorder.timeout(self.timeout)
     }
 }
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use super::acked::ReplicaLog;
-use super::{Attempt, KEYS, Operator, Removal, check};
+use super::{ANSWER_WITHIN, Attempt, KEYS, Operator, Removal, check};
+use crate::client::Connection;
+use crate::client::admin::{Admin, OffsetSpec};
 use crate::client::consumer::{Position, fetch};
 use crate::client::producer::now_ms;
-use crate::client::{Connection, ErrorCode};
 use crate::model::NodeId;
 use crate::protocol::records::TransactionResult;
 use crate::scenarios::error::{ScenarioError, until};
@@ -16,6 +17,7 @@ const KEEPS: &str = "each replica has the acked records that were not removed on
 impl Operator {
     /// Waits until the topic and its transactional id work, and compares each replica with the acks.
     pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
+        self.timeout = ANSWER_WITHIN;
         let what = format!("{} accepts records", self.topic);
         until(&what, limit, async || {
             self.write_to_all().await.map_err(|why| why.to_string())
@@ -87,11 +89,26 @@ impl Operator {
         Ok(have_removed)
     }
 
-    /// Reads a replica up to the last ack. Fails if it has not applied all acked changes yet.
+    /// Reads a replica from the leader's log start up to the last ack. Fails if it has not applied all acked changes yet.
     async fn read(&self, node: NodeId, partition: u32) -> Attempt<ReplicaLog> {
         let acked = &self.partitions[partition as usize];
-        let connection = Connection::open(self.context.brokers[&node], self.timeout()).await?;
-        let (mut log, mut offset) = (ReplicaLog::default(), 0);
+        let (addr, timeout) = (self.context.brokers[&node], self.timeout());
+        let leader = self
+            .leader_according_to(&Admin::connect(addr, timeout).await?, partition)
+            .await?;
+        let leader = Admin::connect(leader, timeout).await?;
+        let start = leader
+            .list_offset(&self.topic, partition, OffsetSpec::Earliest)
+            .await?;
+        let connection = Connection::open(addr, timeout).await?;
+        let (mut log, mut offset) = (
+            ReplicaLog {
+                start,
+                ..ReplicaLog::default()
+            },
+            start,
+        );
+        let mut own_start = start;
         while offset < acked.end() {
             let fetched =
                 fetch(&connection, &self.topic, &[Position { partition, offset }]).await?;
@@ -99,10 +116,8 @@ impl Operator {
                 .into_iter()
                 .next()
                 .ok_or("the response lacks the partition")?;
-            log.start = fetched.log_start;
-            offset = match fetched.error {
-                Some(ErrorCode::OFFSET_OUT_OF_RANGE) if log.start > offset => log.start,
-                None if fetched.next > offset => fetched.next,
+            (offset, own_start) = match fetched.error {
+                None if fetched.next > offset => (fetched.next, fetched.log_start),
                 None => return Err(format!("it has no record at offset {offset}").into()),
                 Some(code) => return Err(format!("at offset {offset}: {code}").into()),
             };
@@ -113,10 +128,10 @@ impl Operator {
                     .map(|record| (record.offset, record)),
             );
         }
-        if log.start < acked.acked_start {
+        if own_start < acked.acked_start {
             return Err(format!(
-                "it starts at offset {}, not at {}",
-                log.start, acked.acked_start
+                "it starts at offset {own_start}, not at {}",
+                acked.acked_start
             )
             .into());
         }

@@ -9,7 +9,9 @@ use super::check::BatchValidator;
 use super::*;
 use crate::model::Settings;
 use crate::model::configs::{DynamicConfigs, TopicConfigs};
-use crate::protocol::records::{BatchBuilder, BatchHeader, Compression, TimestampType, records};
+use crate::protocol::records::{
+    BatchBuilder, BatchHeader, Compression, HEADER_LEN, TimestampType, records, seal,
+};
 
 const NOW: i64 = 1_700_000_000_000;
 const VALIDATOR: BatchValidator = BatchValidator {
@@ -287,4 +289,35 @@ fn timestamps_are_near_enough() {
 fn a_server_error_is_never_the_answer() {
     assert_eq!(to_client_error(ResponseError::UnknownServerError).code(), 6);
     assert_eq!(to_client_error(ResponseError::NotEnoughReplicas).code(), 19);
+}
+
+#[test]
+fn a_batch_must_have_the_records_that_its_header_claims() {
+    /// The position of the last offset delta, and that of the record count.
+    const CLAIMS: [(usize, i32); 2] = [(23, (1 << 20) - 1), (57, 1 << 20)];
+    for codec in [Compression::None, Compression::Gzip, Compression::Zstd] {
+        let valid = build(BatchBuilder::new().compression(codec), &[NOW], None);
+        assert_eq!(code(valid.clone(), &[]), 0);
+        let mut lying = valid.to_vec();
+        for (at, claim) in CLAIMS {
+            lying[at..at + 4].copy_from_slice(&claim.to_be_bytes());
+        }
+        seal(&mut lying);
+        assert_eq!(
+            code(lying.into(), &[]),
+            ResponseError::InvalidRecord.code(),
+            "{codec:?}"
+        );
+    }
+}
+
+#[test]
+fn garbage_with_a_right_checksum_is_rejected() {
+    let mut garbage = batch_at(&[NOW]).to_vec();
+    garbage[HEADER_LEN..].fill(0x7f);
+    seal(&mut garbage);
+    assert_eq!(
+        code(garbage.into(), &[]),
+        ResponseError::InvalidRecord.code()
+    );
 }

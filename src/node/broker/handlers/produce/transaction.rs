@@ -196,4 +196,10 @@ mod tests {
         let fenced = client_error(11, ResponseError::ProducerFenced);
         assert_eq!(fenced, ResponseError::InvalidProducerEpoch);
     }
+
+    #[test]
+    fn an_old_client_gets_only_errors_that_it_knows() {
+        let code = |version| client_error(version, ResponseError::TransactionAbortable).code();
+        assert_eq!((code(7), code(11)), (48, 120));
+    }
 }

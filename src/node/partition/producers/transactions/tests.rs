@@ -262,3 +262,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_later_coordinator_that_has_lost_entries_can_end_a_transaction() {
+    let numbered = |coordinator_epoch, outcome| Marker {
+        coordinator_epoch,
+        outcome: Some(outcome),
+        ..marker(TransactionResult::Abort)
+    };
+    let mut table = opened();
+    table.end_transaction(&numbered(3, 30), 11);
+    for (outcome, offset) in [(5, 12), (8, 14)] {
+        append(&mut table, PRODUCER, offset);
+        assert_eq!(
+            table.check_marker(&numbered(4, outcome)),
+            Ok(SequenceCheck::Fresh)
+        );
+        table.end_transaction(&numbered(4, outcome), offset + 1);
+        assert_eq!(table.first_unstable(), None);
+    }
+}

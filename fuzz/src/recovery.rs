@@ -1,0 +1,5 @@
+//! See `damage_and_recover`, which needs private parts of the storage.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_dev::damage_and_recover(bytes));

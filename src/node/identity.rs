@@ -19,7 +19,7 @@ use crate::model::{ClusterId, NodeId, NodeSpec, seal, unseal};
 
 const IDENTITY: &str = "node.json";
 /// The file of [`Cluster::disk_loss`](super::cluster::Cluster::disk_loss).
-pub const BIRTH: &str = "birth.json";
+pub const DISK_LOSS: &str = "birth.json";
 /// The file of [`Cluster::last_move`](super::cluster::Cluster::last_move).
 pub const LAST_MOVE: &str = "last-move.json";
 /// The file of [`Cluster::last_added`](super::cluster::Cluster::last_added).
@@ -256,15 +256,15 @@ mod tests {
     #[tokio::test]
     async fn a_stored_index_survives_the_damage_of_one_copy() {
         let dir = tempfile::tempdir().unwrap();
-        let meta = StoredIndex::read(dir.path(), BIRTH).unwrap();
+        let meta = StoredIndex::read(dir.path(), DISK_LOSS).unwrap();
         assert_eq!(meta.get(), 0);
         meta.set(42).await.unwrap();
         assert_eq!(meta.get(), 42);
-        assert_eq!(StoredIndex::read(dir.path(), BIRTH).unwrap().get(), 42);
-        fs::write(dir.path().join(BIRTH), "{").unwrap();
-        assert_eq!(StoredIndex::read(dir.path(), BIRTH).unwrap().get(), 42);
-        fs::write(dir.path().join(copy_name(BIRTH)), "{").unwrap();
-        assert!(StoredIndex::read(dir.path(), BIRTH).is_err());
+        assert_eq!(StoredIndex::read(dir.path(), DISK_LOSS).unwrap().get(), 42);
+        fs::write(dir.path().join(DISK_LOSS), "{").unwrap();
+        assert_eq!(StoredIndex::read(dir.path(), DISK_LOSS).unwrap().get(), 42);
+        fs::write(dir.path().join(copy_name(DISK_LOSS)), "{").unwrap();
+        assert!(StoredIndex::read(dir.path(), DISK_LOSS).is_err());
     }
 
     #[tokio::test]

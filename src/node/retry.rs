@@ -30,7 +30,7 @@ pub struct Retry(Option<u64>);
 
 impl Retry {
     /// `what` completes "tries to ... of orders/0".
-    pub fn failed(&mut self, what: &'static str, group: GroupId, why: impl Display) {
+    pub fn record_failure(&mut self, what: &'static str, group: GroupId, why: impl Display) {
         let id = *self
             .0
             .get_or_insert_with(|| NEXT_ID.fetch_add(1, Ordering::Relaxed));
@@ -47,6 +47,14 @@ impl Retry {
                 since,
             },
         );
+    }
+
+    /// Records the failure of an attempt, or ends the retry if there is none.
+    pub fn follow(&mut self, what: &'static str, failure: Option<(GroupId, impl Display)>) {
+        match failure {
+            Some((group, why)) => self.record_failure(what, group, why),
+            None => self.end(),
+        }
     }
 
     pub fn end(&mut self) {

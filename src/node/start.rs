@@ -22,12 +22,14 @@ use super::link::Links;
 use super::metadata::{MemberId, MetadataApplier};
 use super::partition::{CompactionThread, NodeContext};
 use super::planted_bugs;
-use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes, is_only_copy};
+use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes, is_only_voter};
 use super::report::report;
 use super::requests::PeerRequestRouter;
 use super::search::{self, Search};
 use super::shutdown::{self, HasParent, ShutdownRequest};
-use super::storage::{DamagedLog, KeptRecords, LogKind, Storage, StorageError, StorageOptions};
+use super::storage::{
+    DamagedLog, KeptRecords, LogKind, Storage, StorageError, StorageOptions, VoterCheck,
+};
 use crate::model::{BootId, GroupId, NodeExit, NodeId, NodeReport, NodeSpec};
 use crate::ports;
 
@@ -278,7 +280,7 @@ async fn connect(
     ticks: &watch::Sender<u64>,
 ) -> Result<(Cluster, Arc<PeerRequestRouter>), FatalError> {
     let boot = BootId(rand::random());
-    let disk_loss = StoredIndex::read(&spec.data_dir, identity::BIRTH)?;
+    let disk_loss = StoredIndex::read(&spec.data_dir, identity::DISK_LOSS)?;
     let last_move = StoredIndex::read(&spec.data_dir, identity::LAST_MOVE)?;
     let storage = open_storage(&spec)?;
     let (groups, leaders) = (RaftGroups::default(), LeaderTable::default());
@@ -373,7 +375,10 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
         sync: spec.settings.sync(),
         wal_bytes: spec.settings.wal_bytes(),
         segment_bytes: spec.settings.segment_bytes(),
-        is_only_copy,
+        voter_check: Some(VoterCheck {
+            node: spec.node,
+            is_only_voter,
+        }),
     };
     let (storage, damage) =
         Storage::open(&spec.data_dir, options).map_err(|error| FatalError::storage(&error))?;

@@ -27,7 +27,6 @@ mod imports;
 mod lifecycle;
 mod load;
 mod metrics;
-mod model;
 mod offsets;
 mod options;
 mod partition;

@@ -46,7 +46,7 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
     let retries = status
         .retries
         .iter()
-        .map(|retry| escape(&retry.to_string()).to_string());
+        .map(|retry| escape(&retry.to_string()));
     parts.extend(retries.map(|retry| format!("{} {retry}", style.yellow("retrying:"))));
     let dead = status.nodes.iter().filter(|node| node.died);
     parts.extend(dead.map(|node| death(&status.cluster, node, style)));

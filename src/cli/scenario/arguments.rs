@@ -330,7 +330,7 @@ mod tests {
         assert_eq!(count("all"), (7, 0));
         assert_eq!(count("all --nodes 1"), (2, 5));
         assert_eq!(count("all --cluster dev"), (7, 0));
-        assert_eq!(count("all --extended --cluster dev"), (11, 7));
+        assert_eq!(count("all --extended --cluster dev"), (11, 8));
         assert_eq!(count("all --bootstrap localhost:9092"), (2, 5));
         assert_eq!(count("clean-startup --bootstrap localhost:9092"), (1, 0));
     }

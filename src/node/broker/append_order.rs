@@ -8,11 +8,11 @@ pub struct AppendOrder(Option<CancellationToken>);
 
 impl AppendOrder {
     /// Whether all earlier requests have enqueued their appends.
-    pub fn is_clear(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.0.as_ref().is_none_or(CancellationToken::is_cancelled)
     }
 
-    /// Waits until [`Self::is_clear`]. Later requests wait until the guard is dropped.
+    /// Waits until [`Self::is_idle`]. Later requests wait until the guard is dropped.
     pub fn next_turn(&mut self) -> impl Future<Output = DropGuard> + use<> {
         let own = CancellationToken::new();
         let (previous, guard) = (self.0.replace(own.clone()), own.drop_guard());
@@ -37,8 +37,8 @@ mod tests {
         let (first, mut second) = (order.next_turn(), order.next_turn().boxed());
         assert!((&mut second).now_or_never().is_none());
         drop(first.now_or_never().unwrap());
-        assert!(!order.is_clear());
+        assert!(!order.is_idle());
         drop(second.now_or_never().unwrap());
-        assert!(order.is_clear());
+        assert!(order.is_idle());
     }
 }

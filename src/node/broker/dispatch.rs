@@ -137,8 +137,8 @@ impl RequestTask {
         body: ProduceRequest,
         order: &mut AppendOrder,
     ) -> BoxFuture<'static, Reply> {
-        let (version, is_compressed) = (head.api_version, produce::is_compressed(&body));
-        if body.transactional_id.is_none() && !is_compressed && order.is_clear() {
+        let (version, needs_codec) = (head.api_version, produce::needs_codec(&self.context, &body));
+        if body.transactional_id.is_none() && !needs_codec && order.is_idle() {
             let checked = produce::validate(&self.context, version, body);
             let started = produce::start(&self.context, client_id, checked, HashMap::new());
             return self.finish_produce(head, started).boxed();
@@ -146,7 +146,7 @@ impl RequestTask {
         let (client_id, turn) = (client_id.map(str::to_owned), order.next_turn());
         async move {
             let (cx, turn) = (&self.context, turn.await);
-            let checked = if is_compressed {
+            let checked = if needs_codec {
                 produce::validate_in_thread(cx, version, body).await
             } else {
                 produce::validate(cx, version, body)

@@ -200,7 +200,7 @@ impl Cluster {
             while led.status().leads && has_work() {
                 match cluster.take_step(&led).await {
                     Ok(()) => retry.end(),
-                    Err(why) => retry.failed("move the replicas", id, why),
+                    Err(why) => retry.record_failure("move the replicas", id, why),
                 }
                 tokio::time::sleep(RETRY_PAUSE).await;
             }

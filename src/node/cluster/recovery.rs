@@ -10,6 +10,8 @@
 //!
 //! A new cluster recovers in the same way: if no voter has any entries, nothing was lost.
 
+#[cfg(test)]
+mod model;
 mod reports;
 
 use std::collections::{BTreeMap, HashMap};
@@ -29,7 +31,7 @@ use crate::node::metadata::MetadataImage;
 use crate::node::raft::{RaftGroup, RecoveryState, ReplicaNodes};
 use crate::node::report::report;
 use crate::node::retry::Retry;
-use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport, needs_reports};
+use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport};
 
 /// Timeout of a request for a peer's reports. After a failure, this node asks again in its next
 /// pass over the replicas.
@@ -129,7 +131,7 @@ impl Recoverer {
         let accepts = self.accepts_loss();
         let image = self.newest_metadata().await;
         let reports = self.ask(&open, peers).await;
-        let mut recovered = false;
+        let (mut recovered, mut failure) = (false, None);
         let mut stuck = BTreeMap::new();
         for group in &open {
             let (id, nodes) = (group.id(), group.nodes());
@@ -156,13 +158,14 @@ impl Recoverer {
                 Ok(()) => recovered = true,
                 Err(error) => {
                     tracing::warn!(group = %id, %error, "the replica cannot recover yet");
-                    self.retry.failed("recover the replica", id, error);
+                    failure = Some((id, error));
                 }
             }
         }
+        self.retry.follow("recover the replica", failure);
         self.set_stuck(stuck);
         self.initialise_metadata(peers).await;
-        let needs_reports = |group: &Arc<RaftGroup>| needs_reports(group.recovery());
+        let needs_reports = |group: &Arc<RaftGroup>| group.recovery().needs_reports();
         match (recovered, open.iter().any(needs_reports)) {
             // A replica has recovered. Ask the peers again at once, because this makes leaders
             // resend the entries that the replica rejected before.
@@ -237,7 +240,7 @@ impl Recoverer {
     ) -> Option<RecoveryTarget> {
         let conclusion = replica
             .conclusion()
-            .filter(|_| needs_reports(replica.own.recovery));
+            .filter(|_| replica.own.recovery.needs_reports());
         let stuck = self.cluster.leadership(group.id()).leader.is_none()
             && replica.own.recovery != RecoveryState::Complete;
         match accepts {

@@ -22,11 +22,18 @@ pub async fn reconcile_replicas(cluster: Cluster) {
     let (mut seen, mut retry) = (HashSet::new(), Retry::default());
     loop {
         let now = Arc::clone(&image.borrow_and_update());
-        let complete = cluster.may_act_on(&now).await && {
+        let complete = if cluster.may_act_on(&now).await {
             let complete = cluster.host_all(&now, &mut retry).await;
             cluster.forget_deleted(&now, &mut seen);
             cluster.remove_deleted_logs(&now);
             complete & cluster.remove_moved_logs(&now).await
+        } else {
+            retry.record_failure(
+                "get the newest entries",
+                GroupId::METADATA,
+                "no majority confirms them",
+            );
+            false
         };
         ticks.mark_unchanged();
         let alive = tokio::select! {
@@ -69,11 +76,9 @@ impl Cluster {
                 failure = Some((*group, error));
             }
         }
-        match &failure {
-            Some((group, error)) => retry.failed("start the replica", *group, error),
-            None => retry.end(),
-        }
-        complete && failure.is_none()
+        complete &= failure.is_none();
+        retry.follow("start the replica", failure);
+        complete
     }
 
     /// Stops the replicas that were deleted or have moved, also if they have moved back since.
@@ -111,8 +116,8 @@ impl Cluster {
         self.last_added.set(applied).await
     }
 
-    /// Whether metadata is as new as that for which this node has last added or deleted a replica, or as new as
-    /// any that is left: `repair` can lose entries for good.
+    /// Whether this node may start and delete replicas with this metadata: not if it has done so with newer
+    /// metadata. After `repair`, a majority may confirm a lower index.
     async fn may_act_on(&self, image: &MetadataImage) -> bool {
         if image.applied >= self.last_move.get() {
             return true;
@@ -250,10 +255,7 @@ impl Cluster {
     /// the metadata log itself has to recover, the answer is yes for every partition.
     fn may_have_hosted(&self, topic: &TopicImage, index: u32) -> bool {
         let metadata = self.groups.get(GroupId::METADATA);
-        let knows = metadata.is_some_and(|group| {
-            let recovery = group.recovery();
-            !matches!(recovery, RecoveryState::Empty | RecoveryState::Damaged)
-        });
+        let knows = metadata.is_some_and(|group| !group.recovery().needs_reports());
         let moved = &topic.partitions[index as usize].reassignment.since;
         let since = moved.get(&self.spec.node).copied();
         let since = since.unwrap_or_else(|| topic.partition_created_at(index));

@@ -131,21 +131,8 @@ impl Command {
                 create(image, topic, max_partitions)
             }
             Self::DeleteTopic { id } => delete(image, id),
-            Self::AlterConfigs { topic, change } => match find(image, topic) {
-                Some(topic) => {
-                    change.apply(&mut topic.configs);
-                    Outcome::ConfigsAltered { index: at }
-                }
-                None => Outcome::NoSuchTopic,
-            },
-            Self::AlterBrokerConfigs { broker, change } => {
-                let configs = image.broker_configs.entry(broker).or_default();
-                change.apply(configs);
-                if configs.is_empty() {
-                    image.broker_configs.remove(&broker);
-                }
-                Outcome::ConfigsAltered { index: at }
-            }
+            Self::AlterConfigs { topic, change } => alter_topic(image, topic, change, at),
+            Self::AlterBrokerConfigs { broker, change } => alter_broker(image, broker, change, at),
             Self::CreatePartitions {
                 topic,
                 first,
@@ -157,11 +144,7 @@ impl Command {
                 }
                 create_partitions(image, topic, (first, &partitions), max_partitions)
             }
-            Self::AllocateProducerIds => {
-                let first = image.next_producer_id;
-                image.next_producer_id += PRODUCER_ID_BLOCK;
-                Outcome::ProducerIds { first }
-            }
+            Self::AllocateProducerIds => allocate_producer_ids(image),
             Self::SetInitialiser {
                 topic,
                 partition,
@@ -171,7 +154,9 @@ impl Command {
                 topic,
                 partition,
                 target,
-            } => change_partition(image, topic, partition, |moving| moving.move_to(target, at)),
+            } => change_partition(image, topic, partition, |moving| {
+                moving.move_to(&target, at);
+            }),
             Self::CancelMove { topic, partition } => cancel_move(image, topic, partition, at),
             Self::EndMove {
                 topic,
@@ -185,15 +170,15 @@ impl Command {
                 partition,
                 replicas,
                 extra_voter,
-            } => change_partition(image, topic, partition, |it| {
-                it.move_without_member_ids(
-                    Assignment {
-                        replicas,
-                        extra_voter,
-                    },
-                    at,
-                );
-            }),
+            } => {
+                let target = Assignment {
+                    replicas,
+                    extra_voter,
+                };
+                change_partition(image, topic, partition, |moving| {
+                    moving.move_without_member_ids(&target, at);
+                })
+            }
             Self::EndReassignment {
                 topic,
                 partition,
@@ -204,6 +189,39 @@ impl Command {
             Self::Noop => Outcome::Done,
         }
     }
+}
+
+fn allocate_producer_ids(image: &mut MetadataImage) -> Outcome {
+    let first = image.next_producer_id;
+    image.next_producer_id += PRODUCER_ID_BLOCK;
+    Outcome::ProducerIds { first }
+}
+
+fn alter_topic(
+    image: &mut MetadataImage,
+    topic: TopicId,
+    change: ConfigChange,
+    at: u64,
+) -> Outcome {
+    let Some(topic) = find(image, topic) else {
+        return Outcome::NoSuchTopic;
+    };
+    change.apply(&mut topic.configs);
+    Outcome::ConfigsAltered { index: at }
+}
+
+fn alter_broker(
+    image: &mut MetadataImage,
+    broker: NodeId,
+    change: ConfigChange,
+    at: u64,
+) -> Outcome {
+    let configs = image.broker_configs.entry(broker).or_default();
+    change.apply(configs);
+    if configs.is_empty() {
+        image.broker_configs.remove(&broker);
+    }
+    Outcome::ConfigsAltered { index: at }
 }
 
 fn create(image: &mut MetadataImage, topic: TopicImage, max: usize) -> Outcome {
@@ -269,7 +287,7 @@ fn cancel_move(image: &mut MetadataImage, id: TopicId, partition: u32, at: u64) 
     if !partition.reassignment.is_active() {
         return Outcome::NoMove;
     }
-    partition.move_to(partition.original(), at);
+    partition.move_to(&partition.original(), at);
     Outcome::Done
 }
 

@@ -134,7 +134,7 @@ impl PartitionImage {
     }
 
     /// Starts a move, or changes its target. `at` is the index in the metadata log.
-    pub fn move_to(&mut self, target: Assignment, at: u64) {
+    pub fn move_to(&mut self, target: &Assignment, at: u64) {
         let (original, before) = (self.original(), self.nodes().collect::<Vec<_>>());
         let moves = &mut self.reassignment;
         for node in target.nodes().filter(|node| !before.contains(node)) {
@@ -161,7 +161,7 @@ impl PartitionImage {
 
     /// [`Self::move_to`] for the entries of older versions. A node that applies them again must get the
     /// image that other nodes have in their snapshots.
-    pub(super) fn move_without_member_ids(&mut self, target: Assignment, at: u64) {
+    pub(super) fn move_without_member_ids(&mut self, target: &Assignment, at: u64) {
         let (before, staying): (Vec<_>, Vec<_>) =
             (self.nodes().collect(), target.nodes().collect());
         let original = self.original();
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn clients_see_the_old_and_the_new_replicas_but_no_extra_voter() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
-        partition.move_to(assignment(&[4, 5], Some(1)), 7);
+        partition.move_to(&assignment(&[4, 5], Some(1)), 7);
         assert_eq!(partition.replicas, ids(&[4, 5, 1, 2]));
         assert_eq!(partition.reassignment.adding, ids(&[4, 5]));
         assert_eq!(partition.reassignment.removing, ids(&[1, 2]));
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn a_new_order_of_the_replicas_is_no_move() {
         let mut partition = partition(&assignment(&[1, 2, 3], None));
-        partition.move_to(assignment(&[3, 1, 2], None), 7);
+        partition.move_to(&assignment(&[3, 1, 2], None), 7);
         assert!(!partition.reassignment.is_active());
         assert_eq!(partition.replicas, ids(&[3, 1, 2]));
     }
@@ -253,7 +253,7 @@ mod tests {
     fn a_replica_that_returns_is_a_new_member() {
         let mut partition = partition(&assignment(&[1], None));
         for (node, at) in [(2, 7), (1, 9)] {
-            partition.move_to(assignment(&[node], None), at);
+            partition.move_to(&assignment(&[node], None), at);
             partition.end_move();
         }
         let member = partition.member(NodeId(1));
@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn a_move_of_an_older_version_keeps_the_ids_of_its_raft_log() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
-        partition.move_without_member_ids(assignment(&[4, 2], Some(1)), 7);
+        partition.move_without_member_ids(&assignment(&[4, 2], Some(1)), 7);
         assert_eq!(partition.member(NodeId(4)), MemberId(4));
         let stored = r#"{"adding":[4],"removing":[3],"since":{"4":7}}"#;
         assert_eq!(
@@ -285,14 +285,14 @@ mod tests {
             };
             for (at, target) in (1..).zip(targets) {
                 let before = members(&partition);
-                partition.move_to(target.clone(), at);
+                partition.move_to(&target, at);
                 prop_assume!(partition.reassignment.is_active());
                 let after = members(&partition);
                 prop_assert!(before.iter().all(|member| after.contains(member)));
                 prop_assert_eq!(after.len(), std::collections::BTreeSet::from_iter(&after).len());
                 prop_assert_eq!(partition.target(), target);
             }
-            partition.move_to(partition.original(), 9);
+            partition.move_to(&partition.original(), 9);
             partition.end_move();
             prop_assert_eq!(partition, self::partition(&original));
         }

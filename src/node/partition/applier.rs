@@ -203,7 +203,7 @@ mod tests {
             sync: SyncMode::Os,
             wal_bytes: 64 << 10,
             segment_bytes: 4096,
-            is_only_copy: |_| false,
+            voter_check: None,
         };
         let (storage, _) = Storage::open(dir.path(), options).unwrap();
         let group = GroupId::partition(TopicId::random(), 0);

@@ -25,7 +25,7 @@ const OPTIONS: StorageOptions = StorageOptions {
     sync: SyncMode::Os,
     wal_bytes: 64 << 10,
     segment_bytes: 4096,
-    is_only_copy: |_| false,
+    voter_check: None,
 };
 
 struct NoPeers;

@@ -1,10 +1,10 @@
 //! One Raft group on this node: a wrapper around openraft's handle.
 
 mod compacted;
+mod followers;
 mod membership;
 mod pre_vote;
 mod recovery;
-mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

@@ -21,5 +21,5 @@ pub use group::{
 };
 pub use groups::RaftGroups;
 pub use requests::handle_request;
-pub use state_machine::{Applier, ApplyResult, is_only_copy};
+pub use state_machine::{Applier, ApplyResult, is_only_voter};
 pub use voters::Voters;

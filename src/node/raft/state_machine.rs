@@ -17,9 +17,11 @@ use serde::{Deserialize, Serialize};
 use super::codec::{malformed, put_bytes, take_bytes};
 use super::store::synced;
 use super::types::{self, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::model::NodeId;
+use crate::node::metadata::MemberId;
 use crate::node::metadata::Outcome;
 use crate::node::planted_bugs;
-use crate::node::storage::{GroupLog, LogPosition, StoredMembers};
+use crate::node::storage::{GroupLog, LogPosition, SavedVote, StoredMembers};
 
 /// The result of applying an entry, for its proposer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -214,15 +216,17 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
     Ok(Some(Snapshot { meta, snapshot }))
 }
 
-/// Whether a stored membership has one member, learners included.
-pub fn is_only_copy(stored: StoredMembers) -> bool {
+/// Whether the replica on `node` is the only voter of a stored membership. The vote tells it from a replica that
+/// has returned to the node, and copies a log that still names the earlier one.
+pub fn is_only_voter(node: NodeId, vote: SavedVote, stored: StoredMembers) -> bool {
     let voters = match stored {
         StoredMembers::Entry(entry) => types::decode_voters(&entry),
         StoredMembers::Snapshot(bytes) => unpack(bytes)
             .ok()
             .map(|(meta, _)| meta.last_membership.membership().clone()),
     };
-    voters.is_some_and(|voters| voters.nodes().count() == 1)
+    MemberId(vote.voted_for).node() == node
+        && voters.is_some_and(|voters| voters.voter_ids().eq([vote.voted_for]))
 }
 
 /// Encodes a state for the disk: the log id of its last entry, the membership (its log id and the
@@ -293,5 +297,26 @@ mod tests {
         assert_eq!(packed, expected);
         let unpacked = unpack(packed).unwrap();
         assert_eq!(unpacked, (meta, Bytes::from_static(b"st")));
+    }
+
+    #[test]
+    fn a_learner_is_not_the_only_voter_of_the_log_that_it_copies() {
+        let is_only = |node, voted_for| {
+            let voters = types::Voters::new_with_defaults(vec![[1].into()], [2]);
+            let vote = SavedVote {
+                term: 1,
+                voted_for,
+                committed: true,
+            };
+            is_only_voter(
+                NodeId(node),
+                vote,
+                StoredMembers::Entry(types::encode_voters(&voters)),
+            )
+        };
+        assert_eq!(
+            [is_only(1, 1), is_only(2, 1), is_only(1, 2)],
+            [true, false, false]
+        );
     }
 }

@@ -228,6 +228,12 @@ impl Search {
 
     fn index_of(&self, indexes: &mut Indexes, partition: &Partition) -> Arc<PartitionIndex> {
         let group = partition.group();
+        if indexes
+            .get(&group)
+            .is_some_and(|index| !index.is_of(partition.raft().log()))
+        {
+            indexes.remove(&group);
+        }
         let index = indexes.entry(group).or_insert_with(|| {
             let home = self.cluster.spec().data_dir.join(HOME);
             let home = home.join(group.topic.to_string());

@@ -85,7 +85,7 @@ impl ConsecutiveEntries {
             at: row.at,
             payload: match row.kind {
                 EntryKind::Blank => Payload::Blank,
-                EntryKind::Data | EntryKind::LogStart | EntryKind::Seal => Payload::Data(bytes),
+                EntryKind::Data | EntryKind::Control | EntryKind::Seal => Payload::Data(bytes),
                 EntryKind::Membership => Payload::Membership(bytes),
             },
         };
@@ -98,7 +98,7 @@ impl ConsecutiveEntries {
             EntryBytes::Together(data, _) => {
                 let start = self.rows.first().map_or(0, |row| row.position);
                 let has_no_batches =
-                    |row: &IndexRow| matches!(row.kind, EntryKind::LogStart | EntryKind::Seal);
+                    |row: &IndexRow| matches!(row.kind, EntryKind::Control | EntryKind::Seal);
                 let runs = self.rows.split(has_no_batches);
                 let piece = |run: &[IndexRow]| {
                     let (from, to) = (run.first()?.position, run.last()?.end_position());
@@ -123,7 +123,7 @@ fn split(
     let start = rows.first().map_or(0, |row| row.position);
     let payload = |row: &IndexRow| match row.kind {
         EntryKind::Blank => Ok(Bytes::new()),
-        EntryKind::Data | EntryKind::LogStart | EntryKind::Seal => {
+        EntryKind::Data | EntryKind::Control | EntryKind::Seal => {
             let from = (row.position - start) as usize;
             Ok(data.slice(from..from + row.length as usize))
         }

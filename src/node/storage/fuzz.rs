@@ -13,7 +13,7 @@ const OPTIONS: StorageOptions = StorageOptions {
     sync: SyncMode::Always,
     wal_bytes: 16 << 10,
     segment_bytes: 1024,
-    is_only_copy: |_| false,
+    voter_check: None,
 };
 const LOGS: u32 = 2;
 const ENTRIES: u64 = 40;

@@ -452,8 +452,10 @@ impl VisibleLog {
             Payload::Data(bytes) if self.view.kind == Some(LogKind::Opaque) => {
                 (EntryKind::Data, opaque(bytes))
             }
-            Payload::Data(bytes) if decode_log_start(&bytes).or(decode_clock(&bytes)).is_some() => {
-                (EntryKind::LogStart, opaque(bytes))
+            Payload::Data(bytes)
+                if decode_log_start(&bytes).is_some() || decode_clock(&bytes).is_some() =>
+            {
+                (EntryKind::Control, opaque(bytes))
             }
             Payload::Data(bytes) if CompactionPlan::decode(&bytes).is_some() => {
                 (EntryKind::Seal, opaque(bytes))

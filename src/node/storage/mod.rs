@@ -56,7 +56,7 @@ use bytes::Bytes;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{GroupId, SyncMode};
+use crate::model::{GroupId, NodeId, SyncMode};
 pub use clock::{decode_clock, encode_clock};
 pub use compacted::{CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog};
 use disk::Faults;
@@ -124,11 +124,16 @@ pub struct StorageOptions {
     pub wal_bytes: u64,
     /// Size in bytes at which a segment is sealed.
     pub segment_bytes: u64,
-    pub is_only_copy: IsOnlyCopy,
+    /// `None` if every log may have other voters.
+    pub voter_check: Option<VoterCheck>,
 }
 
-/// Whether a Raft group has just one member. Only Raft can read its memberships.
-pub type IsOnlyCopy = fn(StoredMembers) -> bool;
+/// Finds out whether a log belongs to the only voter of its group. Only Raft can read a membership.
+#[derive(Debug, Clone, Copy)]
+pub struct VoterCheck {
+    pub node: NodeId,
+    pub is_only_voter: fn(NodeId, SavedVote, StoredMembers) -> bool,
+}
 
 /// The bytes with the newest membership of a log.
 #[derive(Debug)]
@@ -155,7 +160,7 @@ pub struct DamagedLog {
 pub enum KeptRecords {
     /// The records before this offset.
     Before(i64),
-    /// The records outside these ranges of offsets. The log has no other replica.
+    /// The records outside these ranges of offsets. The log has no other voter.
     AllBut(Vec<Range<i64>>),
 }
 
@@ -202,6 +207,13 @@ pub enum StorageError {
 pub struct GroupLog {
     storage: Storage,
     inner: Arc<LogInner>,
+}
+
+impl GroupLog {
+    /// Whether both are the same log, and not that of an earlier replica of the group.
+    pub fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.inner, &other.inner)
+    }
 }
 
 /// The storage of one node. Clones share it. If the last clone and the last [`GroupLog`] are

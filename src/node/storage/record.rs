@@ -33,8 +33,8 @@ pub enum EntryKind {
     /// A Raft membership. It is stored in the checkpoint, so that segments contain only data.
     Membership,
     /// A new log start, or a clock entry. It is stored in the segment, and reads of batches leave it out.
-    LogStart,
-    /// Ends its segment, and says how far compaction goes. Stored like [`EntryKind::LogStart`].
+    Control,
+    /// Ends its segment, and says how far compaction goes. Stored like [`EntryKind::Control`].
     Seal,
 }
 
@@ -433,7 +433,7 @@ impl EntryKind {
             Self::Blank => 0,
             Self::Data => 1,
             Self::Membership => 2,
-            Self::LogStart => 3,
+            Self::Control => 3,
             Self::Seal => 4,
         }
     }
@@ -443,7 +443,7 @@ impl EntryKind {
             0 => Some(Self::Blank),
             1 => Some(Self::Data),
             2 => Some(Self::Membership),
-            3 => Some(Self::LogStart),
+            3 => Some(Self::Control),
             4 => Some(Self::Seal),
             _ => None,
         }
@@ -452,7 +452,7 @@ impl EntryKind {
     /// How many of the payload's bytes are stored in the segment.
     pub fn data_len(self, payload: u64) -> u64 {
         match self {
-            Self::Data | Self::LogStart | Self::Seal => payload,
+            Self::Data | Self::Control | Self::Seal => payload,
             Self::Blank | Self::Membership => 0,
         }
     }

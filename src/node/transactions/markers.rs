@@ -50,7 +50,7 @@ pub async fn end_transaction(
         }
         if let Some((topic, index)) = pending.partitions.first() {
             if let Some(group) = group_of(&cluster.image(), topic, *index) {
-                retry.failed(
+                retry.record_failure(
                     "end a transaction",
                     group,
                     "no leader has stored the marker",

@@ -53,9 +53,7 @@ fn check_cap(len: usize) -> Result<(), RecordError> {
     if len <= MAX_DECOMPRESSED {
         return Ok(());
     }
-    Err(RecordError::Decompression(format!(
-        "more than {MAX_DECOMPRESSED} bytes"
-    )))
+    Err(RecordError::ExpandsTooMuch)
 }
 
 fn failed(error: &dyn std::error::Error) -> RecordError {

@@ -16,7 +16,11 @@ pub enum RecordError {
     TooLarge { size: usize, max: usize },
     #[error("unknown compression codec {0}")]
     UnsupportedCompression(u8),
-    /// The records cannot be decompressed, or are larger than [`super::MAX_DECOMPRESSED`].
+    #[error(
+        "the records have more than {} bytes when they are decompressed",
+        super::MAX_DECOMPRESSED
+    )]
+    ExpandsTooMuch,
     #[error("cannot decompress the records: {0}")]
     Decompression(String),
     /// The batch's fields or records contradict each other.
@@ -31,7 +35,7 @@ impl RecordError {
             Self::BadLength(_) | Self::Crc { .. } | Self::Decompression(_) => {
                 ResponseError::CorruptMessage
             }
-            Self::TooLarge { .. } => ResponseError::MessageTooLarge,
+            Self::TooLarge { .. } | Self::ExpandsTooMuch => ResponseError::MessageTooLarge,
             Self::UnsupportedCompression(_) => ResponseError::UnsupportedCompressionType,
             // As in Kafka. Clients do not resend the batch.
             Self::Truncated { .. } | Self::UnsupportedMagic(_) | Self::Invalid(_) => {

@@ -13,6 +13,11 @@ use super::header::HEADER_LEN;
 use super::record::RawRecord;
 use super::{BatchHeader, Compression, MIN_RECORD_LEN, RecordError, TimestampType};
 
+/// Limits the memory of a batch that is read: a header of two bytes takes 64 bytes there.
+const MAX_HEADERS: usize = 1 << 20;
+/// A bit in the flags of an LZ4 frame, which follow its magic number.
+const LZ4_INDEPENDENT_BLOCKS: u8 = 0x20;
+
 /// A record header: a key and an optional value.
 pub type Header = (Bytes, Option<Bytes>);
 
@@ -117,6 +122,8 @@ pub struct RecordsSummary {
     pub max_timestamp: i64,
     /// Index of the first record with the largest timestamp.
     pub max_timestamp_at: i32,
+    /// The smallest timestamp other than -1, in ms; `i64::MAX` if no record has one.
+    pub min_timestamp: i64,
 }
 
 /// Validates the records of one complete batch from a producer, without storing them. The batch
@@ -125,15 +132,29 @@ pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
     let (header, packed) = open(batch)?;
     let body = match header.compression()? {
         Compression::None => Cow::Borrowed(packed),
+        Compression::Lz4
+            if packed
+                .get(4)
+                .is_some_and(|flags| flags & LZ4_INDEPENDENT_BLOCKS == 0) =>
+        {
+            return Err(RecordError::Invalid(
+                "Java's consumer cannot read linked LZ4 blocks",
+            ));
+        }
         codec => Cow::Owned(decompress(codec, packed)?),
     };
     let mut found = RecordsSummary {
         max_timestamp: -1,
         max_timestamp_at: 0,
+        min_timestamp: i64::MAX,
     };
-    let mut rest = &body[..];
+    let (mut rest, mut headers) = (&body[..], 0);
     for index in 0..header.count {
         let raw = RawRecord::take(&mut rest)?;
+        headers += raw.headers.len();
+        if headers > MAX_HEADERS {
+            return Err(RecordError::Invalid("too many headers"));
+        }
         raw.headers.check()?;
         if raw.offset_delta != index {
             return Err(RecordError::Invalid(
@@ -141,6 +162,9 @@ pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
             ));
         }
         let timestamp = timestamp(&header, &raw)?;
+        if timestamp != -1 {
+            found.min_timestamp = found.min_timestamp.min(timestamp);
+        }
         if timestamp > found.max_timestamp {
             (found.max_timestamp, found.max_timestamp_at) = (timestamp, index);
         }

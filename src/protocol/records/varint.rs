@@ -8,9 +8,11 @@ use bytes::{BufMut, BytesMut};
 use super::RecordError;
 
 pub fn take_i32(bytes: &mut &[u8]) -> Result<i32, RecordError> {
-    let raw = take_raw(bytes)?;
-    let raw =
-        u32::try_from(raw).map_err(|_| RecordError::Invalid("a varint with more than 32 bits"))?;
+    let before = bytes.len();
+    let raw = u32::try_from(take_raw(bytes)?).ok();
+    // Java's reader fails after five bytes, also if the others are padding.
+    let raw = raw.filter(|_| before - bytes.len() <= 5);
+    let raw = raw.ok_or(RecordError::Invalid("a varint with more than 32 bits"))?;
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 

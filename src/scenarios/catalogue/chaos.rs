@@ -19,7 +19,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
-use super::{PARTITIONS, SLOW_BY};
+use super::PARTITIONS;
 use crate::client::producer::Acks;
 use crate::model::NodeId;
 use crate::scenarios::error::ScenarioError;
@@ -47,17 +47,17 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 
     let (nodes, began) = (run.nodes(), run.now());
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
-    let home = movable(run, [&orders, &invoices], &operators).await?;
+    let original = movable(run, [&orders, &invoices], &operators).await?;
     let stable_readers: Vec<_> = invoices
         .all()
         .map(|partition| (ClientKind::ReadCommitted, partition))
         .collect();
     while run.now().since(began) < run.plan.lasting {
         let round = ChaosRound::draw(&mut rng, &nodes);
-        let moves = moves::draw(&mut rng, &nodes, &home);
+        let moves = moves::draw(&mut rng, &nodes, &original);
         let moved_away = run.except_gaps(MOVED_AWAY).only(&stable_readers);
         run_round(run, &round, &moves, &mut operators).await?;
-        run.move_replicas(nodes[0], &home.concat()).await?;
+        run.move_replicas(nodes[0], &original.concat()).await?;
         run.all_complete().await?;
         drop(moved_away);
         verify(run, &mut operators).await?;
@@ -101,14 +101,14 @@ async fn movable(
     loaded: [&LoadTopic; 2],
     operators: &[Operator],
 ) -> Result<Vec<Vec<Placement>>, ScenarioError> {
-    let lasting = operators
+    let never_deleted = operators
         .iter()
         .filter(|operator| operator.removal != Removal::DeleteTopic);
     let names = loaded
         .map(|topic| &*topic.name)
         .into_iter()
         .chain(["__consumer_offsets", "__transaction_state"])
-        .chain(lasting.map(|operator| operator.topic.as_str()));
+        .chain(never_deleted.map(|operator| operator.topic.as_str()));
     try_join_all(names.map(async |name| run.placements(&[name]).await)).await
 }
 
@@ -132,9 +132,9 @@ async fn run_round(
     if let Some((node, act)) = round.disk {
         break_disk(run, node, act).await?;
     }
-    let mover = run.mover();
+    let client = run.mover();
     tokio::select! {
-        (injected, ()) = join(inject_and_revert(run, round), moves::request(&mover, moves)) => injected?,
+        (injected, ()) = join(inject_and_revert(run, round), moves::request(&client, moves)) => injected?,
         _never = join_all(operators.iter_mut().map(Operator::run)) => {}
     }
     drop(overlapping);
@@ -174,7 +174,7 @@ async fn begin(run: &mut ScenarioRun, timed: TimedFault) -> Result<FaultId, Scen
         ChaosFault::Kill(node) => nemesis.begin_early(FaultKind::Kill, node).await,
         ChaosFault::Pause(node) => nemesis.begin_early(FaultKind::Pause, node).await,
         ChaosFault::Cut(from, to) => nemesis.cut(from, to).await,
-        ChaosFault::Slow(a, b) => nemesis.slow(a, b, SLOW_BY).await,
+        ChaosFault::Slow(a, b, by) => nemesis.slow(a, b, by).await,
     }
 }
 
@@ -211,6 +211,8 @@ const FAULTS: std::ops::RangeInclusive<usize> = 2..=5;
 const BEGINS: std::ops::Range<u64> = 0..1500;
 /// Duration of a fault, in ms. Some faults are shorter than an election and some are longer.
 const LASTS: std::ops::Range<u64> = 100..2000;
+/// Delay on a slow link, in ms. Uneven delays decide which of two possible elections comes first.
+const SLOW_BY: std::ops::Range<u64> = 20..300;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChaosFault {
@@ -218,7 +220,7 @@ pub enum ChaosFault {
     Pause(NodeId),
     /// Drops all data from the first node to the second.
     Cut(NodeId, NodeId),
-    Slow(NodeId, NodeId),
+    Slow(NodeId, NodeId, Duration),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -287,7 +289,7 @@ fn timed(rng: &mut StdRng, nodes: &[NodeId], free: &mut Vec<NodeId>) -> TimedFau
     let act = match (rng.random_range(0..4), free.last()) {
         (0, Some(node)) => ChaosFault::Kill(*node),
         (1, Some(node)) => ChaosFault::Pause(*node),
-        (2, _) => ChaosFault::Slow(from, to),
+        (2, _) => ChaosFault::Slow(from, to, Duration::from_millis(rng.random_range(SLOW_BY))),
         _ => ChaosFault::Cut(from, to),
     };
     if matches!(act, ChaosFault::Kill(_) | ChaosFault::Pause(_)) {
@@ -306,7 +308,7 @@ impl fmt::Display for ChaosFault {
             Self::Kill(node) => write!(f, "kill {node}"),
             Self::Pause(node) => write!(f, "pause {node}"),
             Self::Cut(from, to) => write!(f, "cut {from}..{to}"),
-            Self::Slow(a, b) => write!(f, "slow {a}={b}"),
+            Self::Slow(a, b, by) => write!(f, "slow {a}={b} by {} ms", by.as_millis()),
         }
     }
 }

@@ -25,7 +25,6 @@ mod topic_replication;
 mod transactions;
 
 use std::str::FromStr;
-use std::time::Duration;
 
 use super::error::ScenarioError;
 use super::history::FaultKind;
@@ -37,8 +36,6 @@ pub use evidence::complete_older_header;
 
 /// Partitions of a topic that gets load.
 const PARTITIONS: u32 = 3;
-/// Delay on a slow link.
-const SLOW_BY: Duration = Duration::from_millis(200);
 /// The smallest allowed segment size, so that each partition seals several segments in a run.
 pub const SMALL_SEGMENTS: (&str, &str) = ("log.segment.bytes", "1048576");
 

@@ -4,13 +4,15 @@
 
 use std::time::Duration;
 
-use super::{SLOW_BY, load_orders};
+use super::load_orders;
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::Phase;
 use crate::scenarios::runner::{Placement, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
+/// Delay on the links from the only complete replica, so that no copy ends before it is killed.
+const SLOW_BY: Duration = Duration::from_millis(200);
 /// How long the only complete replica stays down. The others could elect a leader several times meanwhile.
 const DOWN_FOR: Duration = Duration::from_secs(1);
 /// How often the scenario tries to meet the last step of a move, which lasts a tenth of a second.
@@ -19,7 +21,7 @@ const CANCELLATIONS: usize = 5;
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.moves_replicas = true;
     let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
-    let home = run.placements(&[&orders.name]).await?;
+    let original = run.placements(&[&orders.name]).await?;
     let nodes = run.nodes();
 
     run.phase(Phase::During, true);
@@ -28,12 +30,12 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
             "moving every partition to {} of the nodes",
             replicas.len()
         ));
-        run.move_replicas(nodes[0], &all_on(&home, replicas))
+        run.move_replicas(nodes[0], &all_on(&original, replicas))
             .await?;
     }
-    run.move_replicas(nodes[0], &home).await?;
-    move_back_to_a_node_that_was_down(run, &home).await?;
-    cancel_after_the_voters_have_left(run, &home[0]).await?;
+    run.move_replicas(nodes[0], &original).await?;
+    move_back_to_a_node_that_was_down(run, &original).await?;
+    cancel_after_the_voters_have_left(run, &original[0]).await?;
     run.acks("load after the last move").await?;
 
     run.finish().await
@@ -50,7 +52,7 @@ fn all_on(partitions: &[Placement], replicas: &[NodeId]) -> Vec<Placement> {
 /// new replicas are still empty, and the only complete one is down. So no leader may be elected.
 async fn move_back_to_a_node_that_was_down(
     run: &mut ScenarioRun,
-    home: &[Placement],
+    original: &[Placement],
 ) -> Result<(), ScenarioError> {
     let nodes = run.nodes();
     let (complete, stale) = (nodes[0], nodes[1]);
@@ -58,7 +60,7 @@ async fn move_back_to_a_node_that_was_down(
         "moving every partition to {complete} while {stale} is down"
     ));
     let stale_kill = run.nemesis()?.kill(&[stale]).await?;
-    run.move_replicas(complete, &all_on(home, &[complete]))
+    run.move_replicas(complete, &all_on(original, &[complete]))
         .await?;
     run.acks("load on one replica").await?;
 
@@ -68,7 +70,7 @@ async fn move_back_to_a_node_that_was_down(
     for node in run.others(&[complete, stale]) {
         slow_links.push(run.nemesis()?.slow(complete, node, SLOW_BY).await?);
     }
-    run.start_moves(complete, home).await?;
+    run.start_moves(complete, original).await?;
     let kill = run.nemesis()?.kill(&[complete]).await?;
     for link in slow_links {
         run.nemesis()?.end_early(link).await?;
@@ -76,30 +78,30 @@ async fn move_back_to_a_node_that_was_down(
     run.end(stale_kill).await?;
     run.until_after(run.now(), DOWN_FOR).await?;
     run.end(kill).await?;
-    run.expect_in_time(run.moves_end(complete, home).await)
+    run.expect_in_time(run.moves_end(complete, original).await)
 }
 
 /// Cancels a move in its last step, when the Raft group has lost the replicas that the metadata still lists.
 async fn cancel_after_the_voters_have_left(
     run: &ScenarioRun,
-    home: &Placement,
+    original: &Placement,
 ) -> Result<(), ScenarioError> {
     run.step("cancelling a move in its last step");
-    let (mover, node) = (run.mover(), home.replicas[0]);
-    let home = std::slice::from_ref(home);
+    let (mover, node) = (run.mover(), original.replicas[0]);
+    let original = std::slice::from_ref(original);
     for _ in 0..CANCELLATIONS {
-        run.start_moves(node, &all_on(home, &[node])).await?;
+        run.start_moves(node, &all_on(original, &[node])).await?;
         until("the other voters leave", run.limit(), async || {
-            let voters = run.voters(node, &home[0]).await?;
+            let voters = run.voters(node, &original[0]).await?;
             (voters == [node])
                 .then_some(())
                 .ok_or_else(|| format!("the voters are {voters:?}"))
         })
         .await?;
-        if mover.cancel(node, &home[0]).await.is_ok() {
-            return run.expect_in_time(run.moves_end(node, home).await);
+        if mover.cancel(node, &original[0]).await.is_ok() {
+            return run.expect_in_time(run.moves_end(node, original).await);
         }
-        run.move_replicas(node, home).await?;
+        run.move_replicas(node, original).await?;
     }
     run.not_observed(
         "a cancellation restores the replicas",

@@ -9,6 +9,8 @@ use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::workload::{Brokers, Recorder};
 
+const POLL_EVERY: Duration = Duration::from_millis(50);
+
 /// The replicas of a partition, as they are or as they shall be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
@@ -18,6 +20,7 @@ pub struct Placement {
 }
 
 impl Placement {
+    #[must_use]
     pub fn on(&self, replicas: &[NodeId]) -> Self {
         Self {
             replicas: replicas.to_vec(),
@@ -69,13 +72,32 @@ impl Mover {
         partition: &Placement,
         replicas: Option<&[NodeId]>,
     ) -> Result<(), String> {
-        let (began, admin) = (self.recorder.now(), self.connect(broker).await?);
+        let admin = self.connect(broker).await?;
         let sent = admin
             .reassign(&partition.topic, partition.partition, replicas)
             .await;
-        sent.map_err(|error| error.to_string())?;
+        sent.map_err(|error| error.to_string())
+    }
+
+    /// Waits until a broker no longer lists the move of a partition, for at most `within`. Then records the move
+    /// as an operation.
+    pub async fn watch(&self, broker: NodeId, partition: &Placement, within: Duration) {
+        let (began, name) = (
+            self.recorder.now(),
+            format!("{}/{}", partition.topic, partition.partition),
+        );
+        let ended = async {
+            let (admin, mut polls) = (
+                self.connect(broker).await.ok()?,
+                tokio::time::interval(POLL_EVERY),
+            );
+            while admin.reassignments().await.ok()?.contains(&name) {
+                polls.tick().await;
+            }
+            Some(())
+        };
+        drop(tokio::time::timeout(within, ended).await);
         self.recorder.record_operation(began);
-        Ok(())
     }
 
     async fn connect(&self, broker: NodeId) -> Result<Admin, String> {

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 use self::check::RejectedBatch;
 use self::transaction::{Guards, client_error, partition_check, reject_unverified, take_guards};
 use self::validate::{CheckedBatch, ValidatedRequest};
-pub use self::validate::{is_compressed, validate, validate_in_thread};
+pub use self::validate::{needs_codec, validate, validate_in_thread};
 use super::view::LeaderHint;
 use super::{HandlerContext, bounded_timeout, text};
 use crate::node::metadata::{MetadataImage, TopicImage};

@@ -91,7 +91,7 @@ enum MemberIds {
 impl State {
     fn request(&mut self, target: Assignment, ids: MemberIds) {
         let at = self.partition.reassignment.version + 1 + self.moves as u64;
-        self.partition.move_to(target, at);
+        self.partition.move_to(&target, at);
         if ids == MemberIds::Reused {
             self.partition.reassignment.members.clear();
         }
@@ -180,7 +180,7 @@ impl State {
         match next_step(&self.partition, &members, NODES[node]) {
             Step::Change(MembershipChange::AddLearners(new)) => next.learners.extend(new),
             Step::Change(MembershipChange::RemoveLearners(old)) => {
-                next.learners = &next.learners - &old
+                next.learners = &next.learners - &old;
             }
             // openraft ends a joint membership without waiting for the followers.
             _ if required.is_err() && !members.is_joint => return Some(()),
@@ -291,7 +291,7 @@ impl Model for MemberIds {
                 );
             }
             Action::Cancel if is_moving && !state.partition.is_move_cancelled() => {
-                next.request(state.partition.original(), *self)
+                next.request(state.partition.original(), *self);
             }
             Action::Cancel => return None,
             Action::Reconcile(node) => next.reconcile(node)?,

@@ -16,7 +16,7 @@ fn moving(from: &[u64], to: &[u64]) -> PartitionImage {
         added_at: 0,
         reassignment: Reassignment::default(),
     };
-    partition.move_to(assignment(to), 7);
+    partition.move_to(&assignment(to), 7);
     partition
 }
 
@@ -57,7 +57,7 @@ fn a_move_adds_all_new_voters_before_it_removes_one() {
 #[test]
 fn a_cancelled_move_gets_its_voters_back_and_leaves_no_learner() {
     let mut partition = moving(&[1, 2, 3], &[1, 4]);
-    partition.move_to(partition.original(), 8);
+    partition.move_to(&partition.original(), 8);
     let step = |voters, learners| {
         next_step(
             &partition,
@@ -93,7 +93,7 @@ fn only_a_cancellation_goes_on_while_a_remaining_replica_is_down() {
         Some(assignment(&[1, 2, 4]).replicas)
     );
     assert_eq!(required(&partition, &[2]), None);
-    partition.move_to(partition.original(), 8);
+    partition.move_to(&partition.original(), 8);
     assert_eq!(
         required(&partition, &[2]),
         Some(assignment(&[1, 3]).replicas)

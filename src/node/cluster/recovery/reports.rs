@@ -13,12 +13,12 @@ use crate::node::storage::LogPosition;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     pub member: MemberId,
-    term: u64,
+    pub term: u64,
     pub last: Option<LogPosition>,
     pub recovery: RecoveryState,
-    leads: bool,
+    pub leads: bool,
     /// The voters that its log names, by configuration. `None` if the replica cannot campaign.
-    electors: Option<Vec<Vec<MemberId>>>,
+    pub electors: Option<Vec<Vec<MemberId>>>,
 }
 
 impl ReplicaReport {
@@ -37,7 +37,7 @@ impl ReplicaReport {
 
     /// Whether the voter knows where its log ended before any entries were lost.
     fn knows_end(&self) -> bool {
-        !needs_reports(self.recovery)
+        !self.recovery.needs_reports()
     }
 
     /// The furthest position that the log may have reached before any entries were lost.
@@ -171,12 +171,6 @@ impl RecoveringReplica {
         candidate.leads
             || electors.is_some_and(|configurations| configurations.iter().all(has_majority))
     }
-}
-
-/// Whether a replica may neither vote nor acknowledge entries until the other voters have reported
-/// where their logs end.
-pub fn needs_reports(recovery: RecoveryState) -> bool {
-    matches!(recovery, RecoveryState::Empty | RecoveryState::Damaged)
 }
 
 #[cfg(test)]

@@ -95,7 +95,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         let began = Instant::now();
         let mut retry = Retry::default();
         while let Err(error) = self.read_on(&mut standby).await {
-            retry.failed("load the coordinator", self.log.group(), &error);
+            retry.record_failure("load the coordinator", self.log.group(), error);
             tracing::warn!(partition, %error, "cannot load {}; will retry", M::CONTENT);
             tokio::time::sleep(limits::LOAD_RETRY).await;
         }
@@ -129,6 +129,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     async fn serve(&self, mut next: i64) {
         let mut offsets = self.log.watch_offsets();
         let mut in_flight: Option<InFlightAppend<M::Write>> = None;
+        let mut retry = Retry::default();
         loop {
             if in_flight.is_none() {
                 in_flight = self.next_batch();
@@ -137,6 +138,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             let is_idle = in_flight.is_none();
             tokio::select! {
                 result = append_finished(&mut in_flight) => {
+                    let failure = result.as_ref().err().map(|error| (self.log.group(), *error));
+                    retry.follow("store a record", failure);
                     let writes = in_flight.take().map(|batch| batch.writes);
                     next = self.end_batch(writes.unwrap_or_default(), result, next).await;
                 }

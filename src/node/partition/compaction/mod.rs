@@ -81,6 +81,7 @@ impl Compaction {
         if pass::is_due(self.group.log()) {
             return self.start_pass(configs.segment_bytes());
         }
+        self.retry.end();
         let Some(term) = term else {
             (self.unsealed, self.dirty) = (None, None);
             return;
@@ -97,7 +98,8 @@ impl Compaction {
             Some(Some(Ok(()))) => (self.retry_at, self.retry) = (None, Retry::default()),
             Some(Some(Err(why))) => {
                 self.retry_at = Some(Instant::now() + RETRY_AFTER);
-                self.retry.failed("compact the log", self.group.id(), why);
+                self.retry
+                    .record_failure("compact the log", self.group.id(), why);
             }
         }
         self.running = None;

@@ -58,7 +58,7 @@ impl Replica {
             sync: SyncMode::Os,
             wal_bytes: 64 << 10,
             segment_bytes: 4096,
-            is_only_copy: |_| false,
+            voter_check: None,
         };
         let (storage, damage) = Storage::open(directory, options).unwrap();
         assert_eq!(damage, []);

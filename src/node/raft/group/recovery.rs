@@ -37,6 +37,23 @@ pub enum RecoveryState {
     Damaged,
 }
 
+impl RecoveryState {
+    /// Whether the replica may neither vote nor acknowledge entries until the other voters have reported where
+    /// their logs end.
+    pub fn needs_reports(self) -> bool {
+        matches!(self, Self::Empty | Self::Damaged)
+    }
+
+    /// Whether the replica may vote for a candidate whose log ends at `last`.
+    pub fn allows_vote(self, last: Option<LogPosition>) -> bool {
+        match self {
+            Self::Complete => true,
+            Self::CatchesUp { to } => last >= Some(to),
+            Self::Empty | Self::Damaged => false,
+        }
+    }
+}
+
 impl RaftGroup {
     pub fn recovery(&self) -> RecoveryState {
         let state = self.log.state();
@@ -62,8 +79,6 @@ impl RaftGroup {
     /// Whether this replica may vote for a candidate of `term` whose log ends at `last`.
     pub fn may_vote_for(&self, term: u64, last: Option<LogPosition>) -> bool {
         match self.recovery() {
-            RecoveryState::Complete => true,
-            RecoveryState::CatchesUp { to } => last >= Some(to),
             RecoveryState::Empty => {
                 // Term 1 of the metadata group begins only after all nodes have reported empty
                 // logs. So this log cannot have lost an entry, and a vote is safe.
@@ -74,7 +89,7 @@ impl RaftGroup {
                 }
                 first
             }
-            RecoveryState::Damaged => false,
+            other => other.allows_vote(last),
         }
     }
 

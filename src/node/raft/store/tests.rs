@@ -46,7 +46,7 @@ fn replica(
         sync: SyncMode::Always,
         wal_bytes: 64 << 10,
         segment_bytes,
-        is_only_copy: |_| false,
+        voter_check: None,
     };
     let (storage, _) = Storage::open(dir.path(), options).unwrap();
     let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();

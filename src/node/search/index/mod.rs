@@ -87,6 +87,11 @@ pub enum DiskState {
 
 impl PartitionIndex {
     /// Creates the index without reading the index splits in `home`.
+    /// Whether this is the index of `log`. A replica that has moved away and back has another log.
+    pub fn is_of(&self, log: &GroupLog) -> bool {
+        self.log.is(log)
+    }
+
     pub fn new(group: GroupId, log: GroupLog, aborted: AbortedTransactions, home: PathBuf) -> Self {
         Self {
             group,

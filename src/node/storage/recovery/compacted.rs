@@ -1,7 +1,7 @@
 //! Repairs logs with a damaged compacted segment.
 //!
-//! Raft cannot resend compacted records as entries. So a log that has other replicas starts again empty,
-//! and gets the leader's segments with a snapshot. The only copy of a log loses just the damaged blocks.
+//! Raft cannot resend compacted records as entries. So a log that has other voters starts again empty,
+//! and gets the leader's segments with a snapshot. The only voter loses just the damaged blocks.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,19 +15,20 @@ use crate::node::storage::group::directory;
 use crate::node::storage::index_row::{IndexRow, ROW};
 use crate::node::storage::snapshots::SnapshotFiles;
 use crate::node::storage::view::Segment;
-use crate::node::storage::{DamagedLog, GroupId, IsOnlyCopy, KeptRecords, StoredMembers};
+use crate::node::storage::{DamagedLog, GroupId, KeptRecords, StoredMembers, VoterCheck};
 use crate::protocol::records::{BatchBuilder, emptied, patch};
 
 impl Recovery {
     pub fn repair_compacted(
         &mut self,
         snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,
-        is_only_copy: IsOnlyCopy,
+        voter_check: Option<VoterCheck>,
     ) -> io::Result<()> {
         for (id, what) in self.damaged(|view| &view.compacted)? {
-            if self
-                .newest_members(id, snapshots.get(&id))?
-                .is_some_and(is_only_copy)
+            let vote = self.segment_writer.groups[&id].view.vote;
+            if let Some(members) = self.newest_members(id, snapshots.get(&id))?
+                && let (Some(check), Some(vote)) = (voter_check, vote)
+                && (check.is_only_voter)(check.node, vote, members)
             {
                 self.drop_damaged_blocks(id)?;
             } else {
@@ -55,7 +56,7 @@ impl Recovery {
         Ok(newest.map(|(_, state)| StoredMembers::Snapshot(state)))
     }
 
-    /// Replaces each damaged segment by a copy of its valid blocks. Its files are kept in `<group>.bad-<n>`.
+    /// Replaces each damaged segment by a copy of its valid blocks. The damaged files are kept in `<group>.bad-<n>`.
     fn drop_damaged_blocks(&mut self, id: GroupId) -> io::Result<()> {
         let mut view = self.segment_writer.groups[&id].view.clone();
         let directory = directory(id);

@@ -125,7 +125,9 @@ impl Recovery {
         let directory = directory(id);
         let bad = self.disk.unused_bad_name(&directory);
         self.file_cache.forget_directory(&directory);
-        self.disk.rename(&directory, &bad)?;
+        if self.disk.exists(&directory) {
+            self.disk.rename(&directory, &bad)?;
+        }
         let old = self.segment_writer.groups.remove(&id).unwrap_or_default();
         let view = LogView {
             kind: old.view.kind,

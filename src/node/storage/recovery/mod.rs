@@ -35,7 +35,7 @@ use super::snapshots::SnapshotFiles;
 use super::synced;
 use super::view::{LogView, Segment};
 use super::wal::{self, WalFileAllocator, WalPosition};
-use super::{DamagedLog, GroupId, IsOnlyCopy, KeptRecords, StorageOptions};
+use super::{DamagedLog, GroupId, KeptRecords, StorageOptions, VoterCheck};
 use crate::model::{Bug, SyncMode, TopicId};
 use crate::node::planted_bugs;
 use scan::WalReader;
@@ -125,7 +125,7 @@ pub fn recover(
         ReplayStart::At(checkpoint) => recovery.resume(checkpoint, options.sync)?,
         ReplayStart::Lost(what) => recovery.set_all_aside(&what)?,
     };
-    recovery.finish(wal_position, options.is_only_copy)
+    recovery.finish(wal_position, options.voter_check)
 }
 
 impl Recovery {
@@ -355,14 +355,14 @@ impl Recovery {
     fn finish(
         mut self,
         wal_position: WalPosition,
-        is_only_copy: IsOnlyCopy,
+        voter_check: Option<VoterCheck>,
     ) -> io::Result<Recovered> {
         self.fail_unknown();
         for (id, failed) in std::mem::take(&mut self.failed) {
             self.keep_valid_part(id, failed)?;
         }
         let mut snapshots = self.find_snapshots()?;
-        self.repair_compacted(&mut snapshots, is_only_copy)?;
+        self.repair_compacted(&mut snapshots, voter_check)?;
         if self.damage.is_empty() && !self.may_have_lost_logs {
             self.remove_orphans()?;
         } else {

@@ -151,6 +151,17 @@ fn retention_removes_the_oldest_compacted_segments_first() {
 fn damage_compacted(dir: &Path, file: fn(&Segment) -> String) {
     let storage = open(dir);
     let log = records(&storage, 0);
+    let (saved, result) = done();
+    log.save_vote(
+        SavedVote {
+            term: 1,
+            voted_for: 1,
+            committed: true,
+        },
+        saved,
+    )
+    .unwrap();
+    result.recv().unwrap().unwrap();
     fill(&log, 200).unwrap();
     compact(&log, 156).unwrap();
     purge(&log).unwrap();
@@ -169,7 +180,10 @@ fn the_only_copy_loses_only_the_damaged_block() {
         let dir = tempfile::tempdir().unwrap();
         damage_compacted(dir.path(), file);
         let options = StorageOptions {
-            is_only_copy: |_| true,
+            voter_check: Some(VoterCheck {
+                node: NodeId(1),
+                is_only_voter: |_, _, _| true,
+            }),
             ..OPTIONS
         };
         let (storage, damage) = Storage::open(dir.path(), options).unwrap();
@@ -206,6 +220,16 @@ fn a_log_with_other_replicas_starts_again_if_a_compacted_segment_is_damaged() {
     let log = records(&storage, 0);
     assert_eq!((log.state().last, log.log_end()), (None, 0));
     assert_eq!(log.state().lost, Some(Lost::Unknown));
+}
+
+#[test]
+fn a_compacted_log_without_its_directory_starts_again() {
+    let dir = tempfile::tempdir().unwrap();
+    damage_compacted(dir.path(), Segment::data_file);
+    fs::remove_dir_all(dir.path().join(group::directory(group_id(0)))).unwrap();
+    let (storage, _damage) = Storage::open(dir.path(), OPTIONS).unwrap();
+    let state = records(&storage, 0).state();
+    assert_eq!((state.last, state.lost), (None, Some(Lost::Unknown)));
 }
 
 #[test]

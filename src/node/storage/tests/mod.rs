@@ -31,7 +31,7 @@ pub const OPTIONS: StorageOptions = StorageOptions {
     sync: SyncMode::Always,
     wal_bytes: 64 << 10,
     segment_bytes: 4096,
-    is_only_copy: |_| false,
+    voter_check: None,
 };
 
 /// A directory in memory, if the system has one. The ledger simulates the lost data, so a real disk

@@ -24,30 +24,18 @@ fn retention_drops_whole_segments_that_have_a_state() {
         "26 batches of 161 bytes are the first past 4096"
     );
     assert!(log.ends_sealed_segment(27) && !log.ends_sealed_segment(26));
-    assert_eq!(
-        log.retention_point(limits(5000, 10, -1), 101),
-        None,
-        "no state yet"
-    );
+    let point = |limits, committed| log.retention_point(limits, committed);
+    assert_eq!(point(limits(5000, 10, -1), 101), None, "no state yet");
     log.save_snapshot(sealed[0], b"state one").unwrap();
     log.save_snapshot(sealed[1], b"state two").unwrap();
+    assert_eq!(point(limits(5000, 10, -1), 101), Some(sealed[1]));
+    assert_eq!(point(limits(5000, 10, -1), 30), Some(sealed[0]));
+    assert_eq!(point(limits(1028, 0, -1), 101), Some(sealed[0]));
     assert_eq!(
-        log.retention_point(limits(5000, 10, -1), 101),
-        Some(sealed[1])
-    );
-    assert_eq!(
-        log.retention_point(limits(5000, 10, -1), 30),
+        point(limits(0, -1, 100 * 161 - 26 * 161), 101),
         Some(sealed[0])
     );
-    assert_eq!(
-        log.retention_point(limits(1028, 0, -1), 101),
-        Some(sealed[0])
-    );
-    assert_eq!(
-        log.retention_point(limits(0, -1, 100 * 161 - 26 * 161), 101),
-        Some(sealed[0])
-    );
-    assert_eq!(log.retention_point(limits(0, -1, -1), 101), None);
+    assert_eq!(point(limits(0, -1, -1), 101), None);
     log.purge(sealed[0]).unwrap();
     assert_eq!((log.log_start(), log.state().purged), (52, Some(sealed[0])));
     assert_eq!(log.read(0..u64::MAX, 1).unwrap()[0].at, at(1, 28));
@@ -266,7 +254,9 @@ fn a_segment_without_timestamps_expires_by_the_clock() {
     let storage = open(dir.path());
     let log = records(&storage, 0);
     for index in 0..30 {
-        let payload = Payload::Data(batch(1, -1, 100));
+        let mut untimed = crate::protocol::records::BatchBuilder::new();
+        untimed.push(-1, None, Some(&[0; 91]), &[]);
+        let payload = Payload::Data(untimed.build());
         append(
             &log,
             vec![LogEntry {

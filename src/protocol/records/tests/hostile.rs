@@ -2,6 +2,7 @@
 //! memory.
 
 use bytes::BufMut;
+use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
 
 use super::super::codec::compress;
 use super::*;
@@ -145,11 +146,39 @@ fn bombs_stop_at_the_cap() {
         let mut packed = BytesMut::new();
         compress(codec, &zeros, &mut packed).unwrap();
         let bomb = around(codec, 1, &packed);
-        let Err(RecordError::Decompression(why)) = records(&bomb) else {
-            panic!("{codec:?} did not stop");
-        };
-        assert!(why.contains("more than"), "{codec:?}: {why}");
+        assert_eq!(
+            records(&bomb),
+            Err(RecordError::ExpandsTooMuch),
+            "{codec:?}"
+        );
     }
+}
+
+#[test]
+fn what_java_cannot_read_is_rejected() {
+    let record = [12, 0, 0, 0, 1, 1, 0];
+    assert!(inspect(&around(Compression::None, 1, &record)).is_ok());
+    let padded = [&[0x8c, 0x80, 0x80, 0x80, 0x80, 0], &record[1..]].concat();
+    assert!(inspect(&around(Compression::None, 1, &padded)).is_err());
+    for (mode, is_valid) in [(BlockMode::Independent, true), (BlockMode::Linked, false)] {
+        let mut frame =
+            FrameEncoder::with_frame_info(FrameInfo::new().block_mode(mode), Vec::new());
+        std::io::Write::write_all(&mut frame, &record).unwrap();
+        assert_eq!(
+            inspect(&around(Compression::Lz4, 1, &frame.finish().unwrap())).is_ok(),
+            is_valid
+        );
+    }
+}
+
+#[test]
+fn the_headers_of_a_batch_are_limited() {
+    let mut batch = BatchBuilder::new();
+    batch.push(0, None, None, &vec![(Bytes::new(), None); (1 << 20) + 1]);
+    assert_eq!(
+        inspect(&batch.build()),
+        Err(RecordError::Invalid("too many headers"))
+    );
 }
 
 #[test]

@@ -14,14 +14,14 @@ use crate::scenarios::runner::{Mover, Placement};
 const PARTITIONS: usize = 4;
 /// Number of requests for each of them.
 const REQUESTS: usize = 4;
-/// Time before a request, in ms. A move without faults takes about half of the longest one, so a request
+/// Time between two requests, in ms. A move without faults takes about half of the longest one, so a request
 /// can meet it in any step.
 const PAUSE: Range<u64> = 0..900;
 const MOST_REPLICAS: usize = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimedMove {
-    /// Since the answer to the previous request for this partition.
+    /// From the answer until the next request for this partition.
     pause: Duration,
     broker: NodeId,
     target: Placement,
@@ -34,28 +34,32 @@ enum MoveRequest {
     Cancel,
 }
 
-/// The requests for each partition that moves. `home` has the present replicas, by topic. A partition of the
+/// The requests for each partition that moves. `original` has the present replicas, by topic. A partition of the
 /// first topic always moves.
-pub fn draw(rng: &mut StdRng, nodes: &[NodeId], home: &[Vec<Placement>]) -> Vec<Vec<TimedMove>> {
-    let topics = home[..1]
+pub fn draw(
+    rng: &mut StdRng,
+    nodes: &[NodeId],
+    original: &[Vec<Placement>],
+) -> Vec<Vec<TimedMove>> {
+    let topics = original[..1]
         .iter()
-        .chain(home[1..].choose_multiple(rng, PARTITIONS - 1));
+        .chain(original[1..].choose_multiple(rng, PARTITIONS - 1));
     let partitions: Vec<_> = topics.filter_map(|topic| topic.choose(rng)).collect();
-    let requests = |home| {
+    let requests = |original| {
         (0..REQUESTS)
-            .map(|number| draw_one(rng, nodes, home, number))
+            .map(|number| draw_one(rng, nodes, original, number))
             .collect()
     };
     partitions.into_iter().map(requests).collect()
 }
 
-fn draw_one(rng: &mut StdRng, nodes: &[NodeId], home: &Placement, number: usize) -> TimedMove {
+fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: usize) -> TimedMove {
     let count = rng.random_range(1..=MOST_REPLICAS);
     let elsewhere: Vec<NodeId> = nodes.choose_multiple(rng, count).copied().collect();
     let (request, target) = match rng.random_range(0..3) {
-        0 if number % 2 == 1 => (MoveRequest::Cancel, home.clone()),
-        1 if number % 2 == 1 => (MoveRequest::Start, home.clone()),
-        _ => (MoveRequest::Start, home.on(&elsewhere)),
+        0 if number % 2 == 1 => (MoveRequest::Cancel, original.clone()),
+        1 if number % 2 == 1 => (MoveRequest::Start, original.clone()),
+        _ => (MoveRequest::Start, original.on(&elsewhere)),
     };
     TimedMove {
         pause: Duration::from_millis(rng.random_range(PAUSE)),
@@ -66,14 +70,18 @@ fn draw_one(rng: &mut StdRng, nodes: &[NodeId], home: &Placement, number: usize)
 }
 
 /// Sends the requests. Any of them may fail: a fault may hit the broker, or a move may be over already.
-pub async fn request(mover: &Mover, moves: &[Vec<TimedMove>]) {
-    let partitions = moves.iter().map(async |requests| {
+pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) {
+    let partitions = plan.iter().map(async |requests| {
         for timed in requests {
-            tokio::time::sleep(timed.pause).await;
-            let _any_result = match timed.request {
+            let sent = match timed.request {
                 MoveRequest::Start => mover.start(timed.broker, &timed.target).await,
                 MoveRequest::Cancel => mover.cancel(timed.broker, &timed.target).await,
             };
+            let next = tokio::time::sleep(timed.pause);
+            if sent.is_ok() {
+                mover.watch(timed.broker, &timed.target, timed.pause).await;
+            }
+            next.await;
         }
     });
     futures::future::join_all(partitions).await;

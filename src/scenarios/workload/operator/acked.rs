@@ -10,7 +10,10 @@ use crate::protocol::records::Record;
 /// What a replica has returned.
 #[derive(Debug, Default)]
 pub struct ReplicaLog {
+    /// The first offset that was read: the log start of the leader.
     pub start: i64,
+    /// The log start of the replica itself.
+    pub own_start: i64,
     pub records: BTreeMap<i64, Record>,
     /// The end of the read, in ms since the Unix epoch.
     pub read_at: i64,
@@ -20,7 +23,7 @@ pub struct ReplicaLog {
 pub struct AckedRecords {
     pub records: BTreeMap<i64, Record>,
     /// The keys of tombstones without an ack. They may have removed any record of their key.
-    pub doubtful_keys: BTreeSet<Option<Bytes>>,
+    pub unacked_tombstone_keys: BTreeSet<Option<Bytes>>,
     /// The highest offset in a DeleteRecords request.
     pub requested_start: i64,
     /// The highest offset in a DeleteRecords request that has succeeded.
@@ -37,6 +40,17 @@ impl AckedRecords {
     /// Checks that the replica has each acked record that nothing may have removed. Returns the number of
     /// removed records.
     pub fn check(&self, log: &ReplicaLog, removal: Removal) -> Result<usize, String> {
+        let mut values = BTreeSet::new();
+        if let Some(copy) = log
+            .records
+            .values()
+            .find(|record| record.value.is_some() && !values.insert(&record.value))
+        {
+            return Err(format!(
+                "offset {} repeats a record that was sent once",
+                copy.offset
+            ));
+        }
         let mut removed = 0;
         for (offset, acked) in &self.records {
             match log.records.get(offset) {
@@ -46,7 +60,9 @@ impl AckedRecords {
                         "offset {offset} has another record than the acked one"
                     ));
                 }
-                None if self.may_lack(acked, log, removal) => removed += 1,
+                None if self.may_lack(acked, log, removal) => {
+                    removed += usize::from(!(log.own_start..log.start).contains(offset));
+                }
                 None => return Err(format!("the acked record at offset {offset} is lost")),
             }
         }
@@ -68,7 +84,7 @@ impl AckedRecords {
                 // A tombstone must outlast the older records of its key.
                 is_replaced
                     || (acked.value.is_none() && !has_older)
-                    || self.doubtful_keys.contains(&acked.key)
+                    || self.unacked_tombstone_keys.contains(&acked.key)
             }
         }
     }
@@ -110,6 +126,7 @@ mod tests {
         records.retain(|offset, _| offsets.contains(offset));
         ReplicaLog {
             start,
+            own_start: start,
             records,
             read_at: 0,
         }
@@ -156,6 +173,13 @@ mod tests {
         let mut log = log(0, &[0, 1, 2, 3]);
         assert_eq!(acked().check(&log, Removal::DeleteTopic), Ok(0));
         log.records.get_mut(&1).unwrap().value = None;
+        assert!(acked().check(&log, Removal::DeleteTopic).is_err());
+    }
+
+    #[test]
+    fn a_record_is_stored_once() {
+        let mut log = log(0, &[0, 1, 2, 3]);
+        log.records.insert(4, log.records[&0].clone());
         assert!(acked().check(&log, Removal::DeleteTopic).is_err());
     }
 }

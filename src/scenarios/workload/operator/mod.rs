@@ -1,4 +1,4 @@
-//! A client that writes to a topic of its own, and has records of it removed.
+//! A client that writes to its own topic and triggers the removal of records.
 //!
 //! The checker requires every acked record, so this topic is not in the history. The operator compares each
 //! replica with its acks itself, and records a difference as a failed expectation.
@@ -43,7 +43,7 @@ const MOST_PARTITIONS: u32 = 3;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Why a request has failed, as the last status of a wait.
-type Attempt<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+type RequestResult<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// What removes the records of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,14 +126,14 @@ impl Operator {
         }
     }
 
-    async fn operate(&mut self) -> Attempt {
+    async fn operate(&mut self) -> RequestResult {
         let (began, count) = (self.context.recorder.now(), self.partitions.len() as u32);
         let is_write = self.rng.random_bool(WRITES);
         match self.removal {
             _ if self.id.is_none() => self.create_again().await?,
             Removal::DeleteRecords if !is_write => self.delete_records().await?,
             Removal::DeleteTopic if !is_write && count < MOST_PARTITIONS => {
-                self.add_partition().await?
+                self.add_partition().await?;
             }
             Removal::DeleteTopic if !is_write => {
                 self.begin_transaction().await?;
@@ -148,7 +148,7 @@ impl Operator {
         Ok(())
     }
 
-    async fn write(&mut self, partition: u32) -> Attempt {
+    async fn write(&mut self, partition: u32) -> RequestResult {
         let leader = Connection::open(self.leader(partition).await?.addr(), self.timeout()).await?;
         let (mut record, mut batch) = (self.next_record(), BatchBuilder::new());
         batch.push(
@@ -165,14 +165,14 @@ impl Operator {
             timeout,
         );
         let acked = &mut self.partitions[partition as usize];
-        let is_newly_doubtful =
-            record.value.is_none() && acked.doubtful_keys.insert(record.key.clone());
+        let is_only_unacked =
+            record.value.is_none() && acked.unacked_tombstone_keys.insert(record.key.clone());
         let answer = leader.call(request, timeout).await?;
         let (code, offset) =
             produced(&answer, &self.topic, partition).ok_or("the response lacks the partition")?;
         check(code)?;
-        if is_newly_doubtful {
-            acked.doubtful_keys.remove(&record.key);
+        if is_only_unacked {
+            acked.unacked_tombstone_keys.remove(&record.key);
         }
         if offset < acked.end() {
             let why = format!(
@@ -204,7 +204,7 @@ impl Operator {
     }
 
     /// Deletes about half of the records.
-    async fn delete_records(&mut self) -> Attempt {
+    async fn delete_records(&mut self) -> RequestResult {
         let leader = self.leader(0).await?;
         let acked = &mut self.partitions[0];
         let offset = (acked.acked_start + acked.end() + 1) / 2;
@@ -214,12 +214,12 @@ impl Operator {
         Ok(())
     }
 
-    async fn add_partition(&mut self) -> Attempt {
+    async fn add_partition(&mut self) -> RequestResult {
         let (broker, count) = (self.any_broker().await?, self.partitions.len() as u32 + 1);
         match broker.create_partitions(&self.topic, count).await {
             // An earlier request without a result has added it.
             Err(error) if error.code() == Some(ErrorCode::INVALID_PARTITIONS) => {
-                drop(self.leader(count - 1).await?)
+                drop(self.leader(count - 1).await?);
             }
             other => other?,
         }
@@ -228,7 +228,7 @@ impl Operator {
     }
 
     /// Deletes the topic if it exists, and creates it with one partition and a replica on every node.
-    async fn create_again(&mut self) -> Attempt {
+    async fn create_again(&mut self) -> RequestResult {
         let broker = self.any_broker().await?;
         let view = broker.metadata(Some(&[&self.topic])).await?;
         self.id = None;
@@ -250,7 +250,7 @@ impl Operator {
     }
 
     /// Aborts the last transaction, and begins one on all partitions. Also returns its coordinator.
-    async fn begin_transaction(&mut self) -> Attempt<(TransactionalProducer, Connection)> {
+    async fn begin_transaction(&mut self) -> RequestResult<(TransactionalProducer, Connection)> {
         let (broker, timeout) = (self.any_broker().await?, self.timeout());
         let found = broker
             .find_coordinator(CoordinatorOf::TransactionalId, &self.topic)
@@ -286,7 +286,7 @@ impl Operator {
     }
 
     /// Connects to a broker that lists itself as the leader, and not of an earlier topic of this name.
-    async fn leader(&mut self, partition: u32) -> Attempt<Admin> {
+    async fn leader(&mut self, partition: u32) -> RequestResult<Admin> {
         let broker = self.any_broker().await?;
         let addr = self.leader_according_to(&broker, partition).await?;
         let leader = Admin::connect(addr, self.timeout()).await?;
@@ -296,7 +296,11 @@ impl Operator {
         Ok(leader)
     }
 
-    async fn leader_according_to(&self, broker: &Admin, partition: u32) -> Attempt<SocketAddr> {
+    async fn leader_according_to(
+        &self,
+        broker: &Admin,
+        partition: u32,
+    ) -> RequestResult<SocketAddr> {
         let view = broker.metadata(Some(&[&self.topic])).await?;
         let is_current = view
             .topic(&self.topic)
@@ -307,7 +311,7 @@ impl Operator {
             .ok_or_else(|| format!("{} lists no leader of partition {partition}", broker.addr()))?)
     }
 
-    async fn any_broker(&mut self) -> Attempt<Admin> {
+    async fn any_broker(&mut self) -> RequestResult<Admin> {
         let addr = self.context.brokers.values().choose(&mut self.rng);
         Ok(Admin::connect(*addr.expect("a cluster has a broker"), self.timeout()).await?)
     }
@@ -317,6 +321,6 @@ impl Operator {
     }
 }
 
-fn check(code: i16) -> Attempt {
+fn check(code: i16) -> RequestResult {
     Ok(ErrorCode::check(code).map_err(|code| code.to_string())?)
 }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::acked::ReplicaLog;
-use super::{ANSWER_WITHIN, Attempt, KEYS, Operator, Removal, check};
+use super::{ANSWER_WITHIN, KEYS, Operator, Removal, RequestResult, check};
 use crate::client::Connection;
 use crate::client::admin::{Admin, OffsetSpec};
 use crate::client::consumer::{Position, fetch};
@@ -12,7 +14,8 @@ use crate::model::NodeId;
 use crate::protocol::records::TransactionResult;
 use crate::scenarios::error::{ScenarioError, until};
 
-const KEEPS: &str = "each replica has the acked records that were not removed on purpose";
+const ACKED_RECORDS_KEPT: &str =
+    "each replica has the acked records that were not removed on purpose";
 
 impl Operator {
     /// Waits until the topic and its transactional id work, and compares each replica with the acks.
@@ -49,7 +52,7 @@ impl Operator {
         .await
     }
 
-    async fn write_to_all(&mut self) -> Attempt {
+    async fn write_to_all(&mut self) -> RequestResult {
         if self.id.is_none() {
             self.create_again().await?;
         }
@@ -59,7 +62,7 @@ impl Operator {
         Ok(())
     }
 
-    async fn commit(&mut self) -> Attempt {
+    async fn commit(&mut self) -> RequestResult {
         let (producer, coordinator) = self.begin_transaction().await?;
         let request = producer.end(TransactionResult::Commit);
         check(coordinator.call(request, self.timeout()).await?.error_code)
@@ -77,20 +80,40 @@ impl Operator {
                         .map_err(|why| why.to_string())
                 };
                 let log = until(&format!("{replica} is complete"), limit, read).await?;
-                match acked.check(&log, self.removal) {
+                match self
+                    .check_were_sent(&log)
+                    .and_then(|()| acked.check(&log, self.removal))
+                {
                     Ok(removed) => have_removed &= removed > 0,
                     Err(why) => self
                         .context
                         .recorder
-                        .record_broken(KEEPS, format!("{replica}: {why}")),
+                        .record_broken(ACKED_RECORDS_KEPT, format!("{replica}: {why}")),
                 }
             }
         }
         Ok(have_removed)
     }
 
+    /// The value of a record is the number of its write.
+    fn check_were_sent(&self, log: &ReplicaLog) -> Result<(), String> {
+        let was_sent = |value: &Bytes| {
+            String::from_utf8_lossy(value)
+                .parse()
+                .is_ok_and(|number: u64| number <= self.writes)
+        };
+        let mut records = log.records.values();
+        let invented = records.find(|record| !record.value.as_ref().is_none_or(was_sent));
+        invented.map_or(Ok(()), |record| {
+            Err(format!(
+                "offset {} has a record that was never sent",
+                record.offset
+            ))
+        })
+    }
+
     /// Reads a replica from the leader's log start up to the last ack. Fails if it has not applied all acked changes yet.
-    async fn read(&self, node: NodeId, partition: u32) -> Attempt<ReplicaLog> {
+    async fn read(&self, node: NodeId, partition: u32) -> RequestResult<ReplicaLog> {
         let acked = &self.partitions[partition as usize];
         let (addr, timeout) = (self.context.brokers[&node], self.timeout());
         let leader = self
@@ -108,30 +131,33 @@ impl Operator {
             },
             start,
         );
-        let mut own_start = start;
-        while offset < acked.end() {
+        loop {
             let fetched =
                 fetch(&connection, &self.topic, &[Position { partition, offset }]).await?;
             let fetched = fetched
                 .into_iter()
                 .next()
                 .ok_or("the response lacks the partition")?;
-            (offset, own_start) = match fetched.error {
-                None if fetched.next > offset => (fetched.next, fetched.log_start),
-                None => return Err(format!("it has no record at offset {offset}").into()),
-                Some(code) => return Err(format!("at offset {offset}: {code}").into()),
-            };
+            if let Some(code) = fetched.error {
+                return Err(format!("at offset {offset}: {code}").into());
+            }
+            log.own_start = fetched.log_start;
             log.records.extend(
                 fetched
                     .records
                     .into_iter()
                     .map(|record| (record.offset, record)),
             );
+            offset = match fetched.next {
+                next if next >= acked.end() => break,
+                next if next > offset => next,
+                _ => return Err(format!("it has no record at offset {offset}").into()),
+            };
         }
-        if own_start < acked.acked_start {
+        if log.own_start < acked.acked_start {
             return Err(format!(
-                "it starts at offset {own_start}, not at {}",
-                acked.acked_start
+                "it starts at offset {}, not at {}",
+                log.own_start, acked.acked_start
             )
             .into());
         }

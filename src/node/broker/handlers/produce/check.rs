@@ -6,12 +6,14 @@ use kafka_protocol::ResponseError;
 use super::detached;
 use crate::model::configs::TopicConfigs;
 use crate::protocol::records::{
-    BatchHeader, Compression, RecordError, TimestampType, filter, inspect, recompress,
-    set_append_time, set_max_timestamp, validate_for_append,
+    BatchHeader, Compression, RecordError, RecordsSummary, TimestampType, filter, inspect,
+    recompress, records, set_append_time, set_max_timestamp, validate_for_append,
 };
 
 /// The first version whose clients support zstd (KIP-110).
 const ZSTD: i16 = 7;
+/// The most invalid records of a batch that a response names. A small compressed batch can have a million.
+const MOST_NAMED: usize = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RejectedBatch {
@@ -62,7 +64,7 @@ impl BatchValidator {
     pub fn check(&self, batch: Bytes, topic: TopicConfigs<'_>) -> Result<Bytes, RejectedBatch> {
         let header = validate_for_append(&batch, topic.max_message_bytes())?;
         self.check_client(&header)?;
-        let max_timestamp = inspect(&batch)?.max_timestamp;
+        let summary = inspect(&batch)?;
         if topic.is_compacted() {
             check_keys(&batch)?;
         }
@@ -70,8 +72,8 @@ impl BatchValidator {
         if topic.is_log_append_time() {
             return Ok(self.with_append_time(&batch));
         }
-        self.check_time(&header, max_timestamp, topic)?;
-        Ok(with_max_timestamp(batch, &header, max_timestamp))
+        self.check_time(&batch, summary, topic)?;
+        Ok(with_max_timestamp(batch, &header, summary.max_timestamp))
     }
 
     fn check_client(&self, header: &BatchHeader) -> Result<(), RejectedBatch> {
@@ -81,6 +83,13 @@ impl BatchValidator {
                 ResponseError::TransactionalIdAuthorizationFailed,
                 message,
             ));
+        }
+        if header.base_offset != 0 {
+            return Err(RecordError::Invalid("the base offset is not 0").into());
+        }
+        if header.timestamp_type() == TimestampType::LogAppendTime {
+            let message = "a producer may not set the timestamp type to LogAppendTime";
+            return Err(RejectedBatch::new(ResponseError::InvalidTimestamp, message));
         }
         if self.version < ZSTD && header.compression()? == Compression::Zstd {
             let message = "zstd needs Produce version 7 or later";
@@ -100,30 +109,31 @@ impl BatchValidator {
 
     fn check_time(
         &self,
-        header: &BatchHeader,
-        max: i64,
+        batch: &Bytes,
+        summary: RecordsSummary,
         topic: TopicConfigs<'_>,
     ) -> Result<(), RejectedBatch> {
-        if header.timestamp_type() == TimestampType::LogAppendTime {
-            let message = "a producer may not set the timestamp type to LogAppendTime";
-            return Err(RejectedBatch::new(ResponseError::InvalidTimestamp, message));
-        }
-        let base = header.base_timestamp;
         let (before, after) = (
             topic.timestamp_before_max_ms(),
             topic.timestamp_after_max_ms(),
         );
-        let ahead = max.saturating_sub(self.now_ms);
-        if ahead > after {
-            let message = format!("a timestamp is {ahead} ms ahead; the limit is {after} ms");
-            return Err(RejectedBatch::new(ResponseError::InvalidTimestamp, message));
-        }
-        let behind = self.now_ms.saturating_sub(base);
-        if base >= 0 && behind > before {
-            let message = format!("a timestamp is {behind} ms old; the limit is {before} ms");
-            return Err(RejectedBatch::new(ResponseError::InvalidTimestamp, message));
-        }
-        Ok(())
+        let ahead = summary.max_timestamp.saturating_sub(self.now_ms);
+        let behind = self.now_ms.saturating_sub(summary.min_timestamp);
+        let message = if ahead > after {
+            format!("a timestamp is {ahead} ms ahead; the limit is {after} ms")
+        } else if behind > before {
+            format!("a timestamp is {behind} ms old; the limit is {before} ms")
+        } else {
+            return Ok(());
+        };
+        let allowed = self.now_ms.saturating_sub(before)..=self.now_ms.saturating_add(after);
+        let wrong = (0..)
+            .zip(records(batch)?)
+            .filter(|(_, record)| record.timestamp != -1 && !allowed.contains(&record.timestamp));
+        Err(RejectedBatch {
+            records: wrong.map(|(index, _)| index).take(MOST_NAMED).collect(),
+            ..RejectedBatch::new(ResponseError::InvalidTimestamp, message)
+        })
     }
 }
 
@@ -165,7 +175,7 @@ fn with_max_timestamp(batch: Bytes, header: &BatchHeader, max: i64) -> Bytes {
 fn check_keys(batch: &Bytes) -> Result<(), RejectedBatch> {
     let (mut index, mut without_key) = (0, Vec::new());
     filter(batch, |record| {
-        if record.key.is_none() {
+        if record.key.is_none() && without_key.len() < MOST_NAMED {
             without_key.push(index);
         }
         index += 1;

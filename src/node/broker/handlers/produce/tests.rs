@@ -257,7 +257,8 @@ fn the_brokers_time_is_stamped_and_sealed() {
     let header = BatchHeader::parse(&checked).unwrap();
     assert_eq!(header.timestamp_type(), TimestampType::LogAppendTime);
     assert_eq!(header.max_timestamp, NOW);
-    assert_eq!(code(checked, &topic), 0, "the checksum still holds");
+    assert!(crate::protocol::records::verify(&checked).is_ok());
+    assert_eq!(code(checked, &topic), 32, "only the broker sets that type");
 }
 
 #[test]
@@ -280,6 +281,8 @@ fn timestamps_are_near_enough() {
     let before = [("message.timestamp.before.max.ms", "10")];
     assert_eq!(code(batch_at(&[NOW - 10]), &before), 0);
     assert_eq!(code(batch_at(&[NOW - 11]), &before), 32);
+    let rejected = check_with(VALIDATOR, batch_at(&[NOW, -1, NOW - 11]), &before);
+    assert_eq!(rejected.unwrap_err().records, [2]);
     let topic = [("message.timestamp.type", "LogAppendTime")];
     let stamped = check_with(VALIDATOR, batch_at(&[NOW]), &topic).unwrap();
     assert_eq!(code(stamped, &[]), 32);

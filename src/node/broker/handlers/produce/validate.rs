@@ -1,6 +1,7 @@
 //! Validates all batches of a request.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -9,11 +10,16 @@ use tokio::sync::Semaphore;
 
 use super::HandlerContext;
 use super::check::{BatchValidator, RejectedBatch};
+use crate::model::defaults;
 use crate::node::now_ms;
 use crate::protocol::records::{BatchHeader, Compression};
 
 /// Limits the memory for decompressed records, which is 64 MiB for each thread.
-static THREADS: Semaphore = Semaphore::const_new(2);
+static DECOMPRESSION_PERMITS: Semaphore = Semaphore::const_new(2);
+/// Limits the batches of a request after the topic's compression was applied, which can expand them.
+const MOST_BYTES: usize = defaults::MAX_FRAME_BYTES;
+/// Limits the work for a request, which can have thousands of batches that expand to 64 MiB each.
+const MOST_TIME: Duration = Duration::from_secs(2);
 
 pub type CheckedBatch = Result<Bytes, RejectedBatch>;
 
@@ -24,19 +30,28 @@ pub struct ValidatedRequest {
     pub batches: Vec<CheckedBatch>,
 }
 
-pub fn is_compressed(request: &ProduceRequest) -> bool {
-    let partitions = request
-        .topic_data
-        .iter()
-        .flat_map(|topic| &topic.partition_data);
-    partitions
-        .filter_map(|partition| partition.records.as_ref())
-        .any(|batch| {
-            let codec = BatchHeader::parse(batch).and_then(|header| header.compression());
-            codec.is_ok_and(|codec| codec != Compression::None)
-        })
+/// Whether the validation has to decompress or compress a batch.
+pub fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
+    let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
+    let is_compressed = |batch: &Bytes| {
+        let codec = BatchHeader::parse(batch).and_then(|header| header.compression());
+        codec.is_ok_and(|codec| codec != Compression::None)
+    };
+    request.topic_data.iter().any(|data| {
+        let configs = image
+            .topic(&data.name)
+            .map(|topic| image.topic_configs(topic, (spec.node, &spec.settings)));
+        let mut batches = data
+            .partition_data
+            .iter()
+            .filter_map(|partition| partition.records.as_ref());
+        configs.is_some_and(|configs| {
+            !matches!(configs.compression_type(), "producer" | "uncompressed")
+        }) || batches.any(is_compressed)
+    })
 }
 
+/// Batches after [`MOST_TIME`] or [`MOST_BYTES`] get a retriable error.
 pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> ValidatedRequest {
     let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
     let validator = BatchValidator {
@@ -44,14 +59,19 @@ pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> V
         transactional: request.transactional_id.is_some(),
         now_ms: now_ms(),
     };
-    let mut batches = Vec::new();
+    let (mut batches, mut bytes, began) = (Vec::new(), 0, Instant::now());
     for data in &request.topic_data {
         let topic = image
             .topic(&data.name)
             .ok_or(ResponseError::UnknownTopicOrPartition);
         batches.extend(data.partition_data.iter().map(|partition| {
             let configs = image.topic_configs(topic?, (spec.node, &spec.settings));
-            validator.check(partition.records.clone().unwrap_or_default(), configs)
+            if bytes > MOST_BYTES || began.elapsed() > MOST_TIME {
+                return Err(ResponseError::RequestTimedOut.into());
+            }
+            let batch = validator.check(partition.records.clone().unwrap_or_default(), configs)?;
+            bytes += batch.len();
+            Ok(batch)
         }));
     }
     ValidatedRequest {
@@ -68,7 +88,7 @@ pub async fn validate_in_thread(
     version: i16,
     request: ProduceRequest,
 ) -> ValidatedRequest {
-    let (cx, permit) = (Arc::clone(cx), THREADS.acquire().await);
+    let (cx, permit) = (Arc::clone(cx), DECOMPRESSION_PERMITS.acquire().await);
     let thread = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         validate(&cx, version, request)

@@ -28,7 +28,7 @@ const OPTIONS: StorageOptions = StorageOptions {
     sync: SyncMode::Os,
     wal_bytes: 4 << 20,
     segment_bytes: 1 << 20,
-    is_only_copy: |_| false,
+    voter_check: None,
 };
 
 struct Fixture {

@@ -1,7 +1,12 @@
-//! Recovery of a replica that lost its log.
+//! Recovery of a replica that lost its log. The product decides when it ends, and what the replica may do.
 
 use super::group::Node;
 use super::log::{End, Log, Term};
+use crate::model::NodeId;
+use crate::node::cluster::recovery::reports::{RecoveringReplica, ReplicaReport};
+use crate::node::metadata::MemberId;
+use crate::node::raft::RecoveryState;
+use crate::node::storage::LogPosition;
 
 /// A mistake in the recovery rule. The model must find each of them.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -31,29 +36,32 @@ pub(super) enum Recovery<const N: usize> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Voter {
     Unknown,
-    Stopped,
     Answered(Term, End),
 }
 
 impl<const N: usize> Recovery<N> {
-    /// `N - majority + 1`: every majority that includes this replica also includes one of them.
-    const ENOUGH: usize = N - N / 2;
-
     pub(super) fn start() -> Self {
         Self::Asking([Voter::Unknown; N])
     }
 
-    pub(super) fn may_vote_for(&self, candidate: End, flaw: Option<Flaw>) -> bool {
-        match self {
-            Self::Complete => true,
-            Self::Asking(_) => false,
-            Self::Refilling { until } => flaw != Some(Flaw::GuessedEnd) && candidate >= *until,
+    fn state(&self) -> RecoveryState {
+        match *self {
+            Self::Complete => RecoveryState::Complete,
+            Self::Asking(_) => RecoveryState::Empty,
+            Self::Refilling { until } => position(until).map_or(RecoveryState::Complete, |to| {
+                RecoveryState::CatchesUp { to }
+            }),
         }
+    }
+
+    pub(super) fn may_vote_for(&self, candidate: End, flaw: Option<Flaw>) -> bool {
+        let is_guessing = flaw == Some(Flaw::GuessedEnd) && *self != Self::Complete;
+        !is_guessing && self.state().allows_vote(position(candidate))
     }
 
     /// `None` if the replica rejects the append.
     pub(super) fn accept_append(&mut self, sent: Log, flaw: Option<Flaw>) -> Option<()> {
-        if let Self::Asking(_) = self {
+        if self.state().needs_reports() {
             (flaw == Some(Flaw::GuessedEnd)).then_some(())?;
             // A new leader first sends entries from the middle of its log.
             let until = (0, sent.len().div_ceil(2));
@@ -87,35 +95,48 @@ impl<const N: usize> Recovery<N> {
         }
     }
 
-    /// A voter's process is stopped. As after a restart, only later answers count.
-    pub(super) fn find_stopped(&mut self, voter: Node, flaw: Option<Flaw>) -> Option<()> {
-        let Self::Asking(voters) = *self else {
-            return None;
-        };
-        let stopped = voters.iter().filter(|voter| **voter == Voter::Stopped);
-        let may_be_missing = N - 1 - Self::ENOUGH;
-        if voters[voter] != Voter::Unknown || stopped.count() == may_be_missing {
-            return None;
-        }
-        self.see_restart(flaw);
-        if let Self::Asking(now) = self {
-            now[voter] = Voter::Stopped;
-        }
-        Some(())
-    }
-
-    /// The highest term and log end, once all other voters have answered or are stopped.
-    pub(super) fn outcome(&self) -> Option<(Term, End)> {
+    /// The term and the log end to reach, if the answers so far are enough for the replica `me`.
+    pub(super) fn outcome(&self, me: Node) -> Option<(Term, End)> {
         let Self::Asking(voters) = self else {
             return None;
         };
-        let unknown = voters.iter().filter(|voter| **voter == Voter::Unknown);
-        // The entry of the replica itself stays unknown.
-        (unknown.count() == 1).then_some(())?;
-        let answers = voters.iter().filter_map(|voter| match voter {
-            Voter::Answered(term, end) => Some((*term, *end)),
-            _ => None,
-        });
-        answers.reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))
+        let id = |node: Node| NodeId(node as u64 + 1);
+        let report = |node, term: Term, end, recovery| ReplicaReport {
+            member: MemberId::new(id(node), 0),
+            term: term.into(),
+            last: position(end),
+            recovery,
+            leads: false,
+            electors: None,
+        };
+        let reports = voters
+            .iter()
+            .enumerate()
+            .filter_map(|(node, voter)| match *voter {
+                Voter::Answered(term, end) => {
+                    Some((id(node), report(node, term, end, RecoveryState::Complete)))
+                }
+                Voter::Unknown => None,
+            });
+        let replica = RecoveringReplica {
+            own: report(me, 0, End::default(), RecoveryState::Empty),
+            others: (0..N).filter(|node| *node != me).map(id).collect(),
+            are_changing: false,
+            reports: reports.collect(),
+            announced_term: 0,
+        };
+        let target = replica.conclusion()?;
+        let end = target
+            .end
+            .map(|end| (end.term as Term, end.index as u8 + 1));
+        Some((target.term as Term, end.unwrap_or_default()))
     }
+}
+
+fn position((term, length): End) -> Option<LogPosition> {
+    let index = u64::from(length.checked_sub(1)?);
+    Some(LogPosition {
+        term: term.into(),
+        index,
+    })
 }

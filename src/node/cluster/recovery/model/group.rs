@@ -86,11 +86,6 @@ pub(super) enum Step {
         from: Node,
         to: Node,
     },
-    /// A voter's port refuses the connection of a recovering replica.
-    Refuse {
-        from: Node,
-        to: Node,
-    },
 }
 
 impl<const N: usize> Group<N> {
@@ -122,7 +117,6 @@ impl<const N: usize> Group<N> {
             Step::Kill(node) => self.kill(node, flaw),
             Step::LoseDisk(node) => self.lose_disk(node),
             Step::Answer { from, to } => self.answer(from, to, flaw),
-            Step::Refuse { from, to } => self.refuse(from, to, flaw),
         }
     }
 
@@ -290,17 +284,10 @@ impl<const N: usize> Group<N> {
         Some(())
     }
 
-    fn refuse(&mut self, from: Node, to: Node, flaw: Option<Flaw>) -> Option<()> {
-        self.replicas[to].recovery.find_stopped(from, flaw)?;
-        let _role = self.stop(from);
-        self.recover(to, flaw);
-        Some(())
-    }
-
     /// Sets the term and the log end to reach, once enough voters have answered.
     fn recover(&mut self, node: Node, flaw: Option<Flaw>) {
         let replica = &mut self.replicas[node];
-        if let Some((term, end)) = replica.recovery.outcome() {
+        if let Some((term, end)) = replica.recovery.outcome(node) {
             let is_new = flaw == Some(Flaw::EmptyIsNew) && end == End::default();
             replica.term = if is_new { 0 } else { term };
             replica.recovery = Recovery::Refilling { until: end };

@@ -44,11 +44,7 @@ impl<const N: usize> Model for Voters<N> {
             for other in (0..N).filter(|other| *other != node) {
                 let (voter, candidate) = (other, node);
                 let (from, to) = (other, node);
-                steps.extend([
-                    Step::Vote { voter, candidate },
-                    Step::Answer { from, to },
-                    Step::Refuse { from, to },
-                ]);
+                steps.extend([Step::Vote { voter, candidate }, Step::Answer { from, to }]);
             }
         }
     }
@@ -112,58 +108,4 @@ fn each_flaw_of_the_recovery_rule_is_found() {
     check(Some(Flaw::OldAnswers), 3, 1).assert_any_discovery(NOTHING_LOST);
     check(Some(Flaw::SyncedEnd), 3, 0).assert_any_discovery(NOTHING_LOST);
     check(Some(Flaw::EmptyIsNew), 3, 0).assert_any_discovery(ONE_LEADER);
-}
-
-/// Five voters have too many states to visit all of them. The argument is the same as for three.
-///
-/// Only a process that ran before the disk was lost can still count acknowledgements of the lost
-/// replica. Once every other voter is connected or stopped, there are two cases. Either that
-/// process is the one that answers, and its answer covers all that it has sent. Or it has exited.
-/// Entries that it committed with the help of the lost replica are then also on `majority - 1`
-/// others, and `N - majority + 1` later answers include one of them.
-///
-/// So a voter's port must refuse the connection before the others answer, not after.
-#[test]
-fn of_five_voters_a_stopped_one_makes_earlier_answers_void() {
-    let answer = |from| Step::Answer { from, to: 1 };
-    let append = |to| Step::Append { term: 1, to };
-    let vote = |voter, candidate| Step::Vote { voter, candidate };
-    let refuse = Step::Refuse { from: 0, to: 1 };
-    let before = [
-        vec![
-            Step::Campaign(0),
-            vote(1, 0),
-            vote(2, 0),
-            Step::Win(0),
-            Step::Sync(0),
-        ],
-        vec![append(2), append(1), append(1), Step::LoseDisk(1)],
-        vec![answer(2), answer(3), answer(4)],
-        // The leader counts the old acknowledgement of the lost replica and is killed.
-        vec![append(3), append(3), refuse],
-    ]
-    .concat();
-    let after = [Step::Campaign(2), vote(1, 2), vote(4, 2), Step::Win(2)];
-    let old_answers = run(&before, &after, Some(Flaw::OldAnswers));
-    assert!(old_answers.is_some_and(|group| !leaders_are_complete(&group)));
-    assert!(
-        run(&before, &after, None).is_none(),
-        "the lost replica must ask again"
-    );
-}
-
-/// The state after all steps. `None` if one of `after` is not possible.
-fn run(before: &[Step], after: &[Step], flaw: Option<Flaw>) -> Option<Group<5>> {
-    let mut group = Group::new(Bounds {
-        entries: 2,
-        kills: 0,
-        lost_disks: 1,
-    });
-    for step in before {
-        group
-            .take(*step, flaw)
-            .expect("the steps before are possible");
-    }
-    after.iter().try_for_each(|step| group.take(*step, flaw))?;
-    Some(group)
 }

@@ -79,7 +79,7 @@ const TABLE: [Row; 61] = [
     Row("damage-ignored", "disk-damage", Invariant::Expectations, 1),
     Row("ack-when-full", "disk-full", Invariant::AckedIsDurable, 1),
     Row("retention-too-early", "retention", Invariant::AckedIsDurable, 1),
-    Row("returning-replica-votes", "reassignment", Invariant::AckedIsDurable, 1),
+    Row("returning-replica-votes", "reassignment", Invariant::OneOffsetOneValue, 1),
     Row("cancelled-move-loses-voters", "reassignment", Invariant::Expectations, 1),
     Row("marker-for-deleted-partition", "chaos", Invariant::Expectations, 1),
     Row("open-transaction-forgotten", "transactions", Invariant::ReadCommitted, 1),

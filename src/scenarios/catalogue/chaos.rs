@@ -54,7 +54,7 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         .collect();
     while run.now().since(began) < run.plan.lasting {
         let round = ChaosRound::draw(&mut rng, &nodes);
-        let moves = moves::draw(&mut rng, &nodes, &original);
+        let moves = moves::draw(&mut rng, &nodes, &original, round.copies_from);
         let moved_away = run.except_gaps(MOVED_AWAY).only(&stable_readers);
         run_round(run, &round, &moves, &mut operators).await?;
         run.move_replicas(nodes[0], &original.concat()).await?;
@@ -213,6 +213,10 @@ const BEGINS: std::ops::Range<u64> = 0..1500;
 const LASTS: std::ops::Range<u64> = 100..2000;
 /// Delay on a slow link, in ms. Uneven delays decide which of two possible elections comes first.
 const SLOW_BY: std::ops::Range<u64> = 20..300;
+/// See [`ChaosRound::copies_from`]. A move without faults has ended by then.
+const MOVES_BACK_AT: Duration = Duration::from_secs(1);
+/// From the request for a move until its source fails, in ms.
+const COPY_FAILS_AFTER: std::ops::Range<u64> = 200..1200;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChaosFault {
@@ -246,6 +250,9 @@ pub struct ChaosRound {
     pub disk: Option<(NodeId, DiskFault)>,
     /// The node that is down while a topic is deleted. `None` if this round deletes no topic.
     pub deletes_without: Option<NodeId>,
+    /// A partition moves to this node alone, and back after [`MOVES_BACK_AT`]. Then the node's links are slow,
+    /// and it fails at some moment of the copy. Other faults seldom hit a copy, which takes milliseconds.
+    pub copies_from: Option<NodeId>,
 }
 
 impl ChaosRound {
@@ -255,7 +262,10 @@ impl ChaosRound {
         free.shuffle(rng);
         let disk = rng.random_bool(0.5).then(|| free.pop()).flatten();
         let disk = disk.map(|node| (node, disk_act(rng)));
-        let mut acts = Vec::new();
+        let copies_from = rng.random_bool(0.4).then(|| free.pop()).flatten();
+        let mut acts = copies_from.map_or_else(Vec::new, |source| {
+            faults_of_copy(rng, nodes, source, &mut free)
+        });
         for _ in 0..rng.random_range(FAULTS) {
             acts.push(timed(rng, nodes, &mut free));
         }
@@ -265,9 +275,40 @@ impl ChaosRound {
         Self {
             acts,
             disk,
+            copies_from,
             deletes_without: without.filter(|_| deletes),
         }
     }
+}
+
+/// Half of the time, another node misses both moves, and returns with its old log when the source fails.
+fn faults_of_copy(
+    rng: &mut StdRng,
+    nodes: &[NodeId],
+    source: NodeId,
+    free: &mut Vec<NodeId>,
+) -> Vec<TimedFault> {
+    let fails_at = MOVES_BACK_AT + Duration::from_millis(rng.random_range(COPY_FAILS_AFTER));
+    let mut faults = vec![TimedFault {
+        act: [ChaosFault::Kill(source), ChaosFault::Pause(source)][rng.random_range(0..2)],
+        begins: fails_at,
+        ends: fails_at + Duration::from_millis(rng.random_range(LASTS)),
+    }];
+    let until_failure = |act, begins| TimedFault {
+        act,
+        begins,
+        ends: fails_at,
+    };
+    let absent = rng.random_bool(0.5).then(|| free.pop()).flatten();
+    faults.extend(absent.map(|node| until_failure(ChaosFault::Kill(node), Duration::ZERO)));
+    for node in nodes.iter().filter(|node| **node != source) {
+        let by = Duration::from_millis(rng.random_range(SLOW_BY));
+        faults.push(until_failure(
+            ChaosFault::Slow(source, *node, by),
+            MOVES_BACK_AT,
+        ));
+    }
+    faults
 }
 
 fn disk_act(rng: &mut StdRng) -> DiskFault {

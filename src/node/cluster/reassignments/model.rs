@@ -89,9 +89,9 @@ enum MemberIds {
 }
 
 impl State {
-    fn request(&mut self, target: Assignment, ids: MemberIds) {
+    fn request(&mut self, target: &Assignment, ids: MemberIds) {
         let at = self.partition.reassignment.version + 1 + self.moves as u64;
-        self.partition.move_to(&target, at);
+        self.partition.move_to(target, at);
         if ids == MemberIds::Reused {
             self.partition.reassignment.members.clear();
         }
@@ -283,7 +283,7 @@ impl Model for MemberIds {
                 let replicas = TARGETS.get(state.moves).filter(|_| !is_moving)?.to_vec();
                 next.moves += 1;
                 next.request(
-                    Assignment {
+                    &Assignment {
                         replicas,
                         extra_voter: None,
                     },
@@ -291,7 +291,7 @@ impl Model for MemberIds {
                 );
             }
             Action::Cancel if is_moving && !state.partition.is_move_cancelled() => {
-                next.request(state.partition.original(), *self);
+                next.request(&state.partition.original(), *self);
             }
             Action::Cancel => return None,
             Action::Reconcile(node) => next.reconcile(node)?,

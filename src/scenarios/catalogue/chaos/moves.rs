@@ -7,6 +7,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
+use super::MOVES_BACK_AT;
 use crate::model::NodeId;
 use crate::scenarios::runner::{Mover, Placement};
 
@@ -40,6 +41,7 @@ pub fn draw(
     rng: &mut StdRng,
     nodes: &[NodeId],
     original: &[Vec<Placement>],
+    copies_from: Option<NodeId>,
 ) -> Vec<Vec<TimedMove>> {
     let topics = original[..1]
         .iter()
@@ -50,7 +52,21 @@ pub fn draw(
             .map(|number| draw_one(rng, nodes, original, number))
             .collect()
     };
-    partitions.into_iter().map(requests).collect()
+    let mut plan: Vec<_> = partitions.iter().copied().map(requests).collect();
+    if let Some(source) = copies_from {
+        plan[0] = away_and_back(partitions[0], source);
+    }
+    plan
+}
+
+fn away_and_back(original: &Placement, node: NodeId) -> Vec<TimedMove> {
+    let start = |target| TimedMove {
+        pause: MOVES_BACK_AT,
+        broker: node,
+        target,
+        request: MoveRequest::Start,
+    };
+    vec![start(original.on(&[node])), start(original.clone())]
 }
 
 fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: usize) -> TimedMove {

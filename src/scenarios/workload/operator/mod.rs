@@ -135,10 +135,7 @@ impl Operator {
             Removal::DeleteTopic if !is_write && count < MOST_PARTITIONS => {
                 self.add_partition().await?;
             }
-            Removal::DeleteTopic if !is_write => {
-                self.begin_transaction().await?;
-                self.create_again().await?;
-            }
+            Removal::DeleteTopic if !is_write => self.shrink().await?,
             _ => {
                 let partition = self.rng.random_range(0..count);
                 return self.write(partition).await;
@@ -225,6 +222,17 @@ impl Operator {
         }
         self.partitions.push(AckedRecords::default());
         Ok(())
+    }
+
+    /// Creates the topic again with fewer partitions than an open transaction has.
+    async fn shrink(&mut self) -> RequestResult {
+        if self.id.is_some() {
+            if self.partitions.len() == 1 {
+                self.add_partition().await?;
+            }
+            self.begin_transaction().await?;
+        }
+        self.create_again().await
     }
 
     /// Deletes the topic if it exists, and creates it with one partition and a replica on every node.

@@ -38,10 +38,18 @@ impl Operator {
 
     /// Waits until each replica has removed a record. Otherwise the comparisons would prove little.
     pub async fn verify_removal(&mut self, limit: Duration) -> Result<(), ScenarioError> {
+        if self.removal == Removal::DeleteTopic {
+            let what = format!("{} is created again during a transaction", self.topic);
+            until(&what, limit, async || {
+                self.shrink().await.map_err(|why| why.to_string())
+            })
+            .await?;
+            return self.verify(limit).await;
+        }
         let what = format!("each replica of {} removes a record", self.topic);
         until(&what, limit, async || {
             let removed = self.compare(limit).await.map_err(|late| late.to_string())?;
-            if removed || self.removal == Removal::DeleteTopic {
+            if removed {
                 return Ok(());
             }
             for _ in 0..KEYS {

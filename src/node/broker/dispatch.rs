@@ -112,7 +112,7 @@ impl RequestTask {
             body,
         } = request;
         match body {
-            RequestKind::Produce(body) => self.produce((head, client_id.as_deref()), body, order),
+            RequestKind::Produce(body) => self.produce(head, client_id.as_deref(), body, order),
             RequestKind::Fetch(body) => async move {
                 let (response, memory) = fetch::handle(&self.context, head.api_version, body).await;
                 self.respond(head, &ResponseKind::Fetch(response), memory)
@@ -133,7 +133,8 @@ impl RequestTask {
     /// coordinator, for the decompression of its batches, or for an earlier request.
     fn produce(
         self,
-        (head, client_id): (RequestHead, Option<&str>),
+        head: RequestHead,
+        client_id: Option<&str>,
         body: ProduceRequest,
         order: &mut AppendOrder,
     ) -> BoxFuture<'static, Reply> {

@@ -92,14 +92,13 @@ fn run_passes(passes: &Receiver<IndexingPass>, home: &Path) {
             if let Some(topics) = pass.topics.take() {
                 remove_old_topics(home, &topics);
             }
-            pass.led
-                .retain(|(partition, index)| match step(partition, index) {
-                    Ok(has_more) => has_more,
-                    Err(error) => {
-                        log_failure(partition, &error);
-                        false
-                    }
-                });
+            pass.led.retain(|(partition, index)| {
+                let has_more = step(partition, index);
+                index.set_failure(has_more.as_ref().err());
+                has_more
+                    .inspect_err(|error| log_failure(partition, error))
+                    .unwrap_or(false)
+            });
             free_memory(&all);
             // Start a newer pass at once, even if a partition still has a backlog.
             match passes.try_recv() {

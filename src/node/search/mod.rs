@@ -264,6 +264,7 @@ impl Search {
                 led.push((partition, index));
             } else if let Some(index) = indexes.get(&group) {
                 index.drop_in_memory();
+                index.set_failure(None);
             }
         }
         led

@@ -221,7 +221,7 @@ impl ProduceContext<'_> {
             started.pending.push(match topic {
                 Ok(topic) => {
                     let guard = self.guards.get(&(data.name.clone(), partition.index));
-                    self.partition(topic, (partition.index, batch), guard.copied())
+                    self.partition(topic, partition.index, batch, guard.copied())
                 }
                 Err(code) => rejected(code.into()),
             });
@@ -243,10 +243,11 @@ impl ProduceContext<'_> {
     fn partition(
         &self,
         topic: &TopicImage,
-        data: (i32, CheckedBatch),
+        index: i32,
+        batch: CheckedBatch,
         guard: Option<Result<TransactionGuard, ResponseError>>,
     ) -> PendingAppend {
-        match (self.checked(topic, data), guard.transpose()) {
+        match (self.checked(topic, index, batch), guard.transpose()) {
             (Ok((partition, acks, batch)), Ok(guard)) => {
                 self.enqueue(partition, (acks, guard), batch)
             }
@@ -258,7 +259,8 @@ impl ProduceContext<'_> {
     fn checked(
         &self,
         topic: &TopicImage,
-        (index, batch): (i32, CheckedBatch),
+        index: i32,
+        batch: CheckedBatch,
     ) -> Result<(Arc<Partition>, Acks, Bytes), RejectedBatch> {
         let acks = self.acks?;
         let partition = self.cx.cluster.partition(&topic.name, index)?;

@@ -41,6 +41,7 @@ use super::results::{FieldTypes, IndexStats, add_field_types};
 use crate::model::GroupId;
 use crate::node::partition::AbortedTransactions;
 use crate::node::planted_bugs;
+use crate::node::retry::Retry;
 use crate::node::storage::GroupLog;
 
 /// Maximum records of a new index split in memory. Indexing them takes a fraction of a second.
@@ -72,6 +73,7 @@ pub struct PartitionIndex {
     building: Arc<tokio::sync::Mutex<DiskState>>,
     /// Set when a search could not read an index split.
     is_suspect: AtomicBool,
+    retry: Mutex<Retry>,
     /// The directory of the index splits.
     home: PathBuf,
 }
@@ -87,11 +89,6 @@ pub enum DiskState {
 
 impl PartitionIndex {
     /// Creates the index without reading the index splits in `home`.
-    /// Whether this is the index of `log`. A replica that has moved away and back has another log.
-    pub fn is_of(&self, log: &GroupLog) -> bool {
-        self.log.is(log)
-    }
-
     pub fn new(group: GroupId, log: GroupLog, aborted: AbortedTransactions, home: PathBuf) -> Self {
         Self {
             group,
@@ -100,8 +97,20 @@ impl PartitionIndex {
             split_set: Mutex::default(),
             building: Arc::new(tokio::sync::Mutex::new(DiskState::Unread)),
             is_suspect: AtomicBool::new(false),
+            retry: Mutex::default(),
             home,
         }
+    }
+
+    /// Whether this is the index of `log`. A replica that has moved away and back has another log.
+    pub fn is_of(&self, log: &GroupLog) -> bool {
+        self.log.is(log)
+    }
+
+    /// Shows in `status` that indexing fails, or ends that with `None`.
+    pub fn set_failure(&self, error: Option<&IndexError>) {
+        let mut retry = self.retry.lock().expect("no holder panics");
+        retry.follow("index the records", error.map(|error| (self.group, error)));
     }
 
     /// Marks the index splits as suspect, because a search could not read them. The next indexing

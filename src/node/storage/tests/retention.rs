@@ -268,5 +268,6 @@ fn a_segment_without_timestamps_expires_by_the_clock() {
     log.save_snapshot(at(1, 25), b"state").unwrap();
     let point = |now| log.retention_point(limits(now, 10_000, -1), 29);
     let now = crate::node::now_ms();
+    log.date_segments(now);
     assert_eq!((point(now), point(now + 60_000)), (None, Some(at(1, 25))));
 }

@@ -185,10 +185,7 @@ fn the_headers_of_a_batch_are_limited() {
 fn a_snappy_block_that_claims_gigabytes_is_refused() {
     let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0];
     let bomb = around(Compression::Snappy, 1, &claim);
-    assert_eq!(
-        records(&bomb).unwrap_err().code(),
-        ResponseError::CorruptMessage
-    );
+    assert_eq!(records(&bomb), Err(RecordError::ExpandsTooMuch));
     let modest = [0x80, 0x80, 0x80, 0x10, 0, 0];
     assert!(inspect(&around(Compression::Snappy, 1, &modest)).is_err());
 }

@@ -23,7 +23,7 @@ use super::PARTITIONS;
 use crate::client::producer::Acks;
 use crate::model::NodeId;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{ClientKind, FaultId, FaultKind, Phase};
+use crate::scenarios::history::{ClientKind, FaultId, FaultKind, Phase, TopicPartition};
 use crate::scenarios::nemesis::{FileClass, has_all_classes};
 use crate::scenarios::runner::{Placement, ScenarioRun};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, Operator, Removal};
@@ -34,10 +34,16 @@ const SIZE: usize = 2048;
 
 const OVERLAPPING_FAULTS: &str =
     "the faults of a round overlap, and may leave no majority with complete logs";
-const MOVED_AWAY: &str = "these consumers read from one node, which may have no replica";
+const MOVING: &str = "replicas move: the node of a read_committed consumer may have none, \
+    and a transaction waits for each of its partitions and coordinators in turn";
 
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let (orders, invoices) = start_load(run).await?;
+    run.moves_replicas = true;
+    let orders = run.topic("orders", PARTITIONS, &[]).await?;
+    let invoices = run.topic("invoices", 2, &[]).await?;
+    run.moves_replicas = false;
+    let payments = run.topic("payments", 1, &[]).await?;
+    start_load(run, &orders, &payments, &invoices).await?;
     let mut short_lived = run.topic("short-lived", 1, &[]).await?;
     run.load(&short_lived, LoadProfile::ReducedLoad).await?;
     let mut operators = Removal::ALL
@@ -48,18 +54,15 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let (nodes, began) = (run.nodes(), run.now());
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     let original = movable(run, [&orders, &invoices], &operators).await?;
-    let stable_readers: Vec<_> = invoices
-        .all()
-        .map(|partition| (ClientKind::ReadCommitted, partition))
-        .collect();
+    let transactional = transactional_clients(&payments, &invoices);
     while run.now().since(began) < run.plan.lasting {
         let round = ChaosRound::draw(&mut rng, &nodes);
         let moves = moves::draw(&mut rng, &nodes, &original, round.copies_from);
-        let moved_away = run.except_gaps(MOVED_AWAY).only(&stable_readers);
+        let moving = run.except_gaps(MOVING).only(&transactional);
         run_round(run, &round, &moves, &mut operators).await?;
         run.move_replicas(nodes[0], &original.concat()).await?;
         run.all_complete().await?;
-        drop(moved_away);
+        drop(moving);
         verify(run, &mut operators).await?;
         if let Some(node) = round.deletes_without {
             short_lived = run.create_again(&short_lived, node).await?;
@@ -78,21 +81,35 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.read_stable(&invoices).await
 }
 
-/// Starts the usual load on one topic, and transactions that write to another. Returns these two.
-async fn start_load(run: &mut ScenarioRun) -> Result<(LoadTopic, LoadTopic), ScenarioError> {
-    run.enlarge_records(SIZE);
-    run.moves_replicas = true;
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
-    let invoices = run.topic("invoices", 2, &[]).await?;
-    run.moves_replicas = false;
-    let payments = run.topic("payments", 1, &[]).await?;
-    run.load(&orders, LoadProfile::ReducedLoad).await?;
+/// Starts the usual load on `orders`, and transactions that read `payments` and write `invoices`.
+async fn start_load(
+    run: &mut ScenarioRun,
+    orders: &LoadTopic,
+    payments: &LoadTopic,
+    invoices: &LoadTopic,
+) -> Result<(), ScenarioError> {
     // Transactions need acks=all, whatever the other producers use.
     let acks = std::mem::replace(&mut run.context.acks, Acks::All);
-    run.load(&payments, LoadProfile::ReducedIdempotent).await?;
-    run.process(&payments, &invoices);
+    run.load(payments, LoadProfile::ReducedIdempotent).await?;
+    run.process(payments, invoices);
     run.context.acks = acks;
-    Ok((orders, invoices))
+    // Only now, so that a transaction holds enough records to catch up after a round.
+    run.enlarge_records(SIZE);
+    run.load(orders, LoadProfile::ReducedLoad).await
+}
+
+/// The clients that process `input` in transactions, and those that read the results.
+fn transactional_clients(
+    input: &LoadTopic,
+    output: &LoadTopic,
+) -> Vec<(ClientKind, TopicPartition)> {
+    let processors = input.all().flat_map(|partition| {
+        [ClientKind::GroupReads, ClientKind::GroupCommits].map(|kind| (kind, partition))
+    });
+    let readers = output
+        .all()
+        .map(|partition| (ClientKind::ReadCommitted, partition));
+    processors.chain(readers).collect()
 }
 
 /// The present replicas of the topics that move, by topic.

@@ -144,7 +144,7 @@ impl Nemesis {
             self.proven(fault, remote.inject(kind, &connections).await?);
             return Ok(fault);
         }
-        let before = self.handle()?.status().await?;
+        let before = self.handle()?.nodes().await?;
         let fault = self.begin(kind, nodes);
         let action = match kind {
             FaultKind::Pause => NodeAction::Pause,
@@ -316,7 +316,7 @@ impl Nemesis {
     ) -> Result<(), ScenarioError> {
         let handle = self.handle()?;
         let proof = until("the fault is proven", PROOF_WITHIN, async || {
-            let now = handle.status().await;
+            let now = handle.nodes().await;
             let now = now.map_err(|error| error.to_string())?;
             let mut proofs = Vec::new();
             for node in nodes {
@@ -363,7 +363,7 @@ impl Nemesis {
     async fn running(&self, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let handle = self.handle()?;
         until("killed nodes start", PROOF_WITHIN, async || {
-            let status = handle.status().await;
+            let status = handle.nodes().await;
             let status = status.map_err(|error| error.to_string())?;
             for node in nodes {
                 let pid = view(&status, *node)?.pid;

@@ -133,7 +133,7 @@ pub enum LoadProfile {
     /// Idempotent and plain producers, consumers and a consumer group at the full rate, until the
     /// load is stopped. Also a producer for each replica, which sends only to that replica.
     FullLoad,
-    /// The clients of [`Self::FullLoad`] at no more than 250 records a second for each partition,
+    /// The clients of [`Self::FullLoad`] at no more than 250 records a second for each partition of three nodes,
     /// for long scenarios.
     ReducedLoad,
     /// Idempotent producers only, at the full rate, until the load is stopped.
@@ -246,10 +246,12 @@ impl Workload {
             identity: identity(context, context.brokers.values()).await?,
             ..plain
         };
+        // All replicas share one machine, so more nodes get fewer records.
+        let reduced = 750.0 / context.brokers.len().max(3) as f64;
         let most = match clients {
-            LoadProfile::ReducedLoad => 250.0,
+            LoadProfile::ReducedLoad => reduced,
             // Each of these records is written once more, and larger, by a transaction.
-            LoadProfile::ReducedIdempotent => (pace::per_second(size) / 2.0).min(125.0),
+            LoadProfile::ReducedIdempotent => pace::per_second(size).min(reduced) / 2.0,
             _ => f64::MAX,
         };
         let rate = pace::per_second(size).min(most);

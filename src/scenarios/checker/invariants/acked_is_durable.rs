@@ -45,7 +45,9 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 /// durable when it was acked, even if it is on every replica at the end.
 fn acks_without_majority(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
-    for ack in history.attempts.iter().filter(|attempt| attempt.is_acked()) {
+    let acks = history.attempts.iter().filter(|attempt| attempt.is_acked());
+    // The history does not say where the replicas of a topic that moves were at that time.
+    for ack in acks.filter(|ack| !history.topics[ack.partition.0 as usize].moves) {
         let sent = facts.first_of(ack).sent;
         let lasts = |fault: &&Fault| {
             fault.proven.as_ref().is_some_and(|proven| proven.at < sent)

@@ -385,6 +385,9 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
     for DamagedLog { group, what, kept } in &damage {
         tracing::error!(%group, what, ?kept, "a part of a damaged log was dropped");
         let text = match kept {
+            KeptRecords::All => {
+                format!("a file of {group} is damaged; another one has its records")
+            }
             KeptRecords::Before(offset) => {
                 format!(
                     "the log of {group} is damaged from offset {offset} on; other replicas, if any, supply the rest"

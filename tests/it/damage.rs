@@ -23,7 +23,7 @@ enum End {
 }
 
 /// All files below `dir` that have `word` in their path.
-fn files(dir: &Path, word: &str) -> Vec<PathBuf> {
+pub fn files(dir: &Path, word: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).expect("the directory can be read") {
         let path = entry.expect("the directory can be read").path();
@@ -37,7 +37,7 @@ fn files(dir: &Path, word: &str) -> Vec<PathBuf> {
 }
 
 /// Flips one bit in the last occurrence of `bytes`, in the first file that contains them.
-fn flip(files: &[PathBuf], bytes: &[u8]) -> PathBuf {
+pub fn flip(files: &[PathBuf], bytes: &[u8]) -> PathBuf {
     for path in files {
         let mut content = fs::read(path).expect("the file can be read");
         let found = content

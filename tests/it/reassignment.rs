@@ -180,6 +180,22 @@ async fn the_only_replica_serves_again_after_it_has_moved_and_lost_its_disk() {
 }
 
 #[tokio::test]
+async fn the_leader_epoch_rises_although_no_node_remembers_it() {
+    let two = NODES[1];
+    let cluster = moved_to(&[two]).await;
+    let epoch = async || {
+        let view = cluster.controller().await.metadata(None).await.unwrap();
+        view.topic(ORDERS.0).unwrap().partitions[0].leader_epoch
+    };
+    let (before, data) = (epoch().await, cluster.node(two).await.data_dir);
+    cluster.down().await;
+    std::fs::remove_dir_all(data).unwrap();
+    cluster.up_again().await;
+    has_moved(&cluster, &[two]).await;
+    assert!(epoch().await > before);
+}
+
+#[tokio::test]
 async fn a_damaged_replica_recovers_although_its_log_names_former_voters() {
     let one = NODES[0];
     let cluster = moved_to(&[one]).await;

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::path::Path;
 
 use chronik_dev::client::Connection;
 use chronik_dev::client::consumer::{FetchOptions, Position, fetch_request};
@@ -23,11 +24,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, Data, SOON, others};
-use crate::produce;
+use crate::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::wait::until;
+use crate::{damage, produce};
 
 const TOPIC: &str = "orders";
+const STATE_TOPIC: &str = "__transaction_state";
 const PARTITIONS: u32 = 3;
 const ID: TransactionalId = TransactionalId(StrBytes::from_static_str("payments"));
 /// Longer than the test, so that no transaction times out.
@@ -331,4 +333,69 @@ async fn a_producer_aborts_and_goes_on_after_a_timeout() {
     producer.end(false).await.unwrap();
     producer.write("next").await.unwrap();
     producer.end(true).await.unwrap();
+}
+
+/// Moves partition 0 of a topic to the first node alone.
+async fn keep_one_replica(cluster: &Cluster, topic: &str) {
+    let admin = cluster.controller().await;
+    until("the move begins", async || {
+        let sent = admin.reassign(topic, 0, Some(&NODES[..1])).await;
+        sent.map_err(|error| error.to_string())
+    })
+    .await;
+    until("the move ends", async || {
+        match admin.reassignments().await {
+            Ok(moving) if moving.is_empty() => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+}
+
+/// Restarts the cluster with a flipped bit in the last occurrence of `bytes` on the first node.
+async fn restart_with_damage(cluster: &Cluster, bytes: &[u8]) {
+    let data = cluster.node(NODES[0]).await.data_dir;
+    cluster.down().await;
+    damage::flip(
+        &damage::files(&Path::new(&data).join("groups"), ".log"),
+        bytes,
+    );
+    cluster.up_again().await;
+}
+
+#[tokio::test]
+async fn a_transaction_whose_marker_is_lost_is_not_committed_with_the_next_one() {
+    let cluster = Cluster::up(Data::Kept).await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    keep_one_replica(&cluster, TOPIC).await;
+    let mut producer = Producer::start(&cluster).await;
+    producer.write_to(0, "aborted").await.unwrap();
+    let leader = cluster.kafka(NODES[0]);
+    produce::one(leader, (TOPIC, 0), b"damage here", SOON)
+        .await
+        .unwrap();
+    producer.end(false).await.unwrap();
+    let mut next = Producer::start(&cluster).await;
+    restart_with_damage(&cluster, b"damage here").await;
+    next.write("committed").await.unwrap();
+    next.end(true).await.unwrap();
+    shows(&cluster, &["committed"]).await;
+}
+
+#[tokio::test]
+async fn a_transaction_that_its_coordinator_has_lost_is_aborted() {
+    let settings = ["transaction.state.log.num.partitions=1"];
+    let cluster = Cluster::up_with(Data::Kept, &settings).await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    let mut producer = Producer::start(&cluster).await;
+    keep_one_replica(&cluster, STATE_TOPIC).await;
+    producer.write("first").await.unwrap();
+    producer.end(true).await.unwrap();
+    producer.write("open").await.unwrap();
+    restart_with_damage(&cluster, ID.as_bytes()).await;
+    let mut next = Producer::start(&cluster).await;
+    assert_ne!(next.id, producer.id);
+    next.write("second").await.unwrap();
+    next.end(true).await.unwrap();
+    shows(&cluster, &["first", "second"]).await;
 }

@@ -19,7 +19,7 @@ use super::{ApiError, Cluster, NewTopic};
 use crate::model::{GroupId, NodeId, TopicId};
 use crate::node::link::{Channel, LinkError, PeerMethod};
 use crate::node::metadata::{
-    Command, Outcome, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, TopicImage,
+    Command, Outcome, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss, TopicImage,
 };
 use crate::node::raft::{ApplyResult, WriteError};
 
@@ -96,7 +96,10 @@ impl Cluster {
         let ids = || self.producer_ids.lock().expect("no holder panics");
         // A new producer must be younger than every topic: see `TopicImage::next_producer_id`.
         let image = self.image();
-        let lowest = image.topics.values().map(|topic| topic.next_producer_id);
+        let lowest = image
+            .topics
+            .values()
+            .map(|topic| topic.first_remembered_producer());
         let lowest = lowest.max().unwrap_or(0);
         if let Some(id) = ids().find(|id| *id >= lowest) {
             return Ok(id);
@@ -263,6 +266,7 @@ impl Cluster {
                 replicas,
                 initialiser,
                 added_at: 0,
+                loss: RecordLoss::default(),
                 reassignment: Reassignment::default(),
             })
         };

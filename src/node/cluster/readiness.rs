@@ -82,9 +82,7 @@ pub async fn run_readiness(
                 leaders_by = None;
                 reason
             }
-            None if !caught_up => {
-                Readiness::NotReady("metadata entries that the leader has committed".to_owned())
-            }
+            None if !caught_up => Readiness::NotReady(cluster.waits_for_metadata()),
             None if *ready.borrow() == Readiness::Ready => Readiness::Ready,
             None => {
                 let until = *leaders_by.get_or_insert_with(|| Instant::now() + LEADERS_WITHIN);
@@ -204,6 +202,20 @@ impl Cluster {
 }
 
 impl Cluster {
+    /// Why this node does not have the leader's metadata yet.
+    fn waits_for_metadata(&self) -> String {
+        let (mut down, live) = (self.spec.node_ids(), self.live_nodes());
+        down.retain(|node| !live.contains(node));
+        let metadata = self.groups.get(GroupId::METADATA);
+        if metadata.is_some_and(|group| group.recovery().needs_reports()) && !down.is_empty() {
+            return format!(
+                "{}: a node that lost entries needs a report from every other node",
+                names(&down)
+            );
+        }
+        String::from("metadata entries that the leader has committed")
+    }
+
     /// Returns `Ready` when every partition with a majority of live replicas has a leader. After
     /// `until`, returns `Ready` anyway, and reports a partition without a leader as a notice.
     fn waits_for_leaders(&self, until: Instant) -> Readiness {

@@ -114,11 +114,12 @@ fn next_step(partition: &PartitionImage, members: &Members, me: NodeId) -> Step 
     }
 }
 
-/// The nodes that must have caught up before the voters change or the move ends: all of the target.
+/// The nodes that must have caught up before the voters change or the move ends: those of the target.
 /// The error is one of them that is down.
 ///
 /// A cancellation deletes no original replica, and a move is often cancelled because a node is down. So it
-/// goes on without a minority of the original voters.
+/// goes on without a minority of the original voters. No move waits for the extra voter, which the user has not
+/// named: on three nodes, it is the node whose replica is being replaced.
 fn required_nodes(
     partition: &PartitionImage,
     members: &Members,
@@ -129,7 +130,10 @@ fn required_nodes(
         .iter()
         .all(|node| members.voters.contains(&partition.member(*node)));
     let can_go_on = partition.is_move_cancelled() && are_voters && down.len() < up.len();
-    match down.first() {
+    match down
+        .iter()
+        .find(|node| Some(**node) != partition.extra_voter)
+    {
         Some(node) if !can_go_on => Err(*node),
         _ => Ok(up),
     }

@@ -15,6 +15,7 @@ mod model;
 mod reports;
 
 use std::collections::{BTreeMap, HashMap};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,10 +28,11 @@ use super::Cluster;
 use crate::model::{BootId, GroupId, NodeId, NodeReport, defaults};
 use crate::node::leadership::PeerTable;
 use crate::node::link::PeerMethod;
-use crate::node::metadata::MetadataImage;
+use crate::node::metadata::{Command, MetadataImage};
 use crate::node::raft::{RaftGroup, RecoveryState, ReplicaNodes};
 use crate::node::report::report;
 use crate::node::retry::Retry;
+use crate::node::storage::LogPosition;
 use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport};
 
 /// Timeout of a request for a peer's reports. After a failure, this node asks again in its next
@@ -46,6 +48,9 @@ const ACCEPTED_FOR: Duration = Duration::from_mins(1);
 /// If a replica has not recovered after this time and its group has no leader, the group is
 /// reported as stuck. This is much longer than an election, which takes milliseconds.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
+/// A log that is lost with its term begins this many terms later for each loss. Clients ignore a leader
+/// whose epoch is lower than one that they have seen.
+const TERMS_PER_LOSS: u64 = 100_000;
 /// This file in the data directory means that the user accepts the loss of records.
 const ACCEPT_LOSS: &str = "accept-loss";
 
@@ -61,6 +66,20 @@ struct GroupReport {
     /// `None` if the node has no replica of the group.
     replica: Option<ReplicaReport>,
     announced_term: u64,
+    /// The offset after the replica's last record.
+    log_end: i64,
+}
+
+/// The offset after the last record of the log that wins an election.
+fn best_log_end(group: &RaftGroup, answers: &[NodeReplicas]) -> i64 {
+    let others = answers.iter().filter_map(|answer| {
+        let report = answer.groups.get(&group.id())?;
+        let replica = report.replica.as_ref()?;
+        let is_member = group.nodes().members.contains(&replica.member);
+        is_member.then_some((replica.last, report.log_end))
+    });
+    let own: (Option<LogPosition>, i64) = (group.log().state().last, group.log().log_end());
+    others.fold(own, Ord::max).1
 }
 
 /// Whether a replica can campaign, and the majorities that it needs still exist.
@@ -143,7 +162,10 @@ impl Recoverer {
                 self.conclusion(group, &replica, accepts),
                 replica.term_to_force_voters(),
             ) {
-                (Some(conclusion), _) if knows_members => self.recover(group, conclusion).await,
+                (Some(conclusion), _) if knows_members => {
+                    let log_end = best_log_end(group, &reports);
+                    self.recover(group, conclusion, log_end).await
+                }
                 (None, Some(term)) if knows_members => {
                     tracing::warn!(group = %id, "no replica can be elected; continuing with this log");
                     group.force_voters(term, replica.own.last).await
@@ -249,26 +271,55 @@ impl Recoverer {
         }
     }
 
-    /// Lets a replica take part in its group again.
-    async fn recover(&self, group: &RaftGroup, conclusion: RecoveryTarget) -> std::io::Result<()> {
-        let id = group.id();
+    /// Lets a replica take part in its group again. The group goes on at the offset `log_end`.
+    async fn recover(
+        &self,
+        group: &RaftGroup,
+        conclusion: RecoveryTarget,
+        log_end: i64,
+    ) -> io::Result<()> {
+        let (id, mut term) = (group.id(), conclusion.term);
         if let Some(end) = conclusion.end.filter(|_| id.is_metadata()) {
             // Remember that topics created up to this index may have had records on the lost disk.
             let disk_loss = &self.cluster.disk_loss;
             disk_loss.set(end.index.max(disk_loss.get())).await?;
         }
-        group.recover(conclusion.term, conclusion.end).await?;
-        if group.nodes().members.len() == 1 && !id.is_metadata() {
-            let (name, end) = (self.cluster.image().name_of(id), group.log().log_end());
-            let text = format!(
-                "{name} has no other replica; its records from offset {end} on, if any, are lost"
-            );
-            report(&NodeReport::Notice { text });
+        if conclusion.may_lose_records && !id.is_metadata() {
+            self.record_loss(id, log_end).await?;
+            if term == 0 && group.log().state().vote.is_none() {
+                term = self.cluster.image().loss(id).count * TERMS_PER_LOSS;
+            }
         }
+        group.recover(term, conclusion.end).await?;
         if let Some(end) = conclusion.end {
             let (last, kept) = (group.log().state().last, group.log().log_end());
             tracing::info!(group = %id, ?end, ?last, kept, "the replica has recovered");
         }
+        Ok(())
+    }
+
+    /// Stores a loss in the metadata, before the partition gets a leader. Producers and transactions
+    /// depend on records that may be gone.
+    async fn record_loss(&self, id: GroupId, offset: i64) -> io::Result<()> {
+        let command = Command::RecordLoss {
+            topic: id.topic,
+            partition: id.partition,
+            offset,
+        };
+        let deadline = tokio::time::Instant::now() + REPORT_TIMEOUT;
+        self.cluster
+            .propose(&command, deadline)
+            .await
+            .map_err(io::Error::other)?;
+        self.cluster
+            .read_barrier()
+            .await
+            .map_err(io::Error::other)?;
+        let name = self.cluster.image().name_of(id);
+        let text = format!(
+            "{name} has no complete replica; its records from offset {offset} on, if any, are lost"
+        );
+        report(&NodeReport::Notice { text });
         Ok(())
     }
 
@@ -362,6 +413,7 @@ impl Cluster {
             let report = GroupReport {
                 replica: group.as_deref().map(ReplicaReport::of),
                 announced_term: self.leaders().term(id),
+                log_end: group.map_or(0, |group| group.log().log_end()),
             };
             reports.insert(id, report);
         }

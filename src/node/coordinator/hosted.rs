@@ -80,7 +80,11 @@ impl<M: StateMachine> HostedCoordinators<M> {
         let image = self.cluster.image();
         let topic = image.topic(self.topic.name);
         let topic = topic.ok_or(ResponseError::NotCoordinator)?;
-        let partition = partition_of(key, topic.partitions.len() as u32);
+        self.coordinator_of(partition_of(key, topic.partitions.len() as u32))
+    }
+
+    /// [`Self::coordinator_for`] for a partition of the internal topic.
+    pub fn coordinator_of(&self, partition: u32) -> CoordinatorLookup<M, Partition> {
         let replica = self.cluster.partition(self.topic.name, partition as i32);
         let replica = replica.map_err(|_| ResponseError::NotCoordinator)?;
         Ok(self.start(partition, replica))

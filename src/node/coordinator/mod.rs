@@ -74,6 +74,9 @@ pub trait StateMachine: Send + 'static {
     /// Applies the marker that ends a producer's transaction on this partition.
     fn end_transaction(&mut self, _producer: i64, _result: TransactionResult) {}
 
+    /// Called before loading ends. The log has lost records that followed those before `offset`.
+    fn distrust_before(&mut self, _offset: i64) {}
+
     /// Ends loading. This node coordinates in the leader epoch `epoch`.
     fn loaded(&mut self, epoch: i32, now: EventTime);
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Assignment;
 use super::config_change::ConfigChange;
-use super::image::{MetadataImage, PartitionImage, TopicImage};
+use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage};
 use crate::model::{NodeId, TopicId};
 
 /// Number of producer ids that a node gets at a time.
@@ -67,6 +67,12 @@ pub enum Command {
         topic: TopicId,
         partition: u32,
         version: u64,
+    },
+    /// Stores that a partition goes on without its records from `offset` on.
+    RecordLoss {
+        topic: TopicId,
+        partition: u32,
+        offset: i64,
     },
     /// [`Self::Move`] in the logs of older versions.
     Reassign {
@@ -165,6 +171,11 @@ impl Command {
             } => end_move(image, topic, partition, |moving| {
                 moving.reassignment.version == version
             }),
+            Self::RecordLoss {
+                topic,
+                partition,
+                offset,
+            } => record_loss(image, topic, partition, offset),
             Self::Reassign {
                 topic,
                 partition,
@@ -189,6 +200,17 @@ impl Command {
             Self::Noop => Outcome::Done,
         }
     }
+}
+
+fn record_loss(image: &mut MetadataImage, topic: TopicId, partition: u32, offset: i64) -> Outcome {
+    let next_producer_id = image.next_producer_id;
+    change_partition(image, topic, partition, |partition| {
+        partition.loss = RecordLoss {
+            offset,
+            next_producer_id,
+            count: partition.loss.count + 1,
+        };
+    })
 }
 
 fn allocate_producer_ids(image: &mut MetadataImage) -> Outcome {
@@ -340,6 +362,7 @@ mod tests {
             replicas,
             initialiser: NodeId(1),
             added_at: 0,
+            loss: RecordLoss::default(),
             reassignment: Reassignment::default(),
         };
         TopicImage {

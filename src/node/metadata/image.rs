@@ -30,6 +30,25 @@ pub struct PartitionImage {
     pub added_at: u64,
     #[serde(default, skip_serializing_if = "Reassignment::is_empty")]
     pub reassignment: Reassignment,
+    #[serde(default, skip_serializing_if = "RecordLoss::is_none")]
+    pub loss: RecordLoss,
+}
+
+/// The last time that a partition went on without records that may have been committed. All zero if it never has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RecordLoss {
+    /// The log end after the loss.
+    pub offset: i64,
+    /// [`MetadataImage::next_producer_id`] at that time. Producers with lower ids may have lost batches.
+    pub next_producer_id: i64,
+    /// The number of losses so far.
+    pub count: u64,
+}
+
+impl RecordLoss {
+    pub fn is_none(&self) -> bool {
+        self.count == 0
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +73,15 @@ impl TopicImage {
     pub fn partition_created_at(&self, partition: u32) -> u64 {
         let added = self.partitions.get(partition as usize);
         self.created_at.max(added.map_or(0, |it| it.added_at))
+    }
+
+    /// A partition of this topic may lack the batches of producers with lower ids.
+    pub fn first_remembered_producer(&self) -> i64 {
+        let losses = self
+            .partitions
+            .iter()
+            .map(|partition| partition.loss.next_producer_id);
+        losses.fold(self.next_producer_id, i64::max)
     }
 
     pub fn group(&self, partition: u32) -> GroupId {
@@ -117,6 +145,12 @@ impl MetadataImage {
             Some(topic) => format!("{}/{}", topic.name, group.partition),
             None => group.to_string(),
         }
+    }
+
+    pub fn loss(&self, id: GroupId) -> RecordLoss {
+        self.partition(id)
+            .map(|partition| partition.loss)
+            .unwrap_or_default()
     }
 
     pub fn partition(&self, id: GroupId) -> Option<&PartitionImage> {

@@ -202,6 +202,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::node::metadata::RecordLoss;
 
     fn ids(ids: &[u64]) -> Vec<NodeId> {
         ids.iter().copied().map(NodeId).collect()
@@ -220,6 +221,7 @@ mod tests {
             extra_voter: assignment.extra_voter,
             initialiser: assignment.replicas[0],
             added_at: 0,
+            loss: RecordLoss::default(),
             reassignment: Reassignment::default(),
         }
     }

@@ -28,7 +28,7 @@ use self::replica::Replica;
 use self::transactions::BatchSource;
 use crate::model::{GroupId, NodeId};
 use crate::node::leadership::LeaderTable;
-use crate::node::metadata::TopicImage;
+use crate::node::metadata::{MetadataImage, RecordLoss, TopicImage};
 use crate::node::planted_bugs;
 use crate::node::raft::RaftGroup;
 use crate::protocol::records::{self, BatchHeader};
@@ -136,6 +136,7 @@ pub struct Partition {
     index: i32,
     group: Arc<RaftGroup>,
     leaders: LeaderTable,
+    images: watch::Receiver<Arc<MetadataImage>>,
     producers: SharedProducers,
     queue: mpsc::Sender<AppendRequest>,
     last_rejection: LastRejection,
@@ -163,7 +164,7 @@ impl Partition {
             Arc::clone(&producers),
             intake,
         );
-        let leaders = context.leaders.clone();
+        let (leaders, images) = (context.leaders.clone(), context.images.clone());
         let replica = Replica::new(Arc::clone(&group), Arc::clone(&topic), applied, context);
         let (leading, appending) = (replica.watch_leading(), replica.watch_appending());
         group.spawn(replica.run(proposer));
@@ -173,6 +174,7 @@ impl Partition {
             index,
             group,
             leaders,
+            images,
             producers,
             queue,
             last_rejection,
@@ -196,6 +198,10 @@ impl Partition {
 
     pub fn index(&self) -> i32 {
         self.index
+    }
+
+    pub fn loss(&self) -> RecordLoss {
+        self.images.borrow().loss(self.group())
     }
 
     pub fn serving(&self) -> ServingRole {

@@ -26,11 +26,11 @@ use super::producers::{BatchKey, SequenceCheck};
 use super::transactions::BatchSource;
 use super::{Acks, Appended};
 use crate::model::Bug;
-use crate::node::metadata::TopicImage;
+use crate::node::metadata::{RecordLoss, TopicImage};
 use crate::node::planted_bugs::{self, OffsetPredictor};
 use crate::node::raft::{AppliedEntry, ApplyResult, RaftGroup, WriteError};
 use crate::node::storage::SpaceLevel;
-use crate::protocol::records::{self, BatchHeader, Marker};
+use crate::protocol::records::{self, BatchHeader, Marker, TransactionResult};
 
 /// Target size of an entry in bytes. A single batch may be larger.
 const ENTRY_BYTES: usize = 1 << 20;
@@ -58,6 +58,7 @@ pub struct AppendPermission {
     pub term: u64,
     pub isr: usize,
     pub min_isr: usize,
+    pub loss: RecordLoss,
 }
 
 /// A proposed batch, and the clients that wait for it: several if a producer has sent it again.
@@ -245,7 +246,7 @@ impl Proposer {
             }
         }
         if let Some(key) = key {
-            match self.check_sequence(&key, &entry.batches) {
+            match self.check_sequence(&key, &entry.batches, permission.loss) {
                 Ok(SequenceCheck::Fresh) => {}
                 Ok(SequenceCheck::First) if self.first_batches.may_begin(&key, Instant::now()) => {}
                 Ok(SequenceCheck::First) => {
@@ -291,13 +292,27 @@ impl Proposer {
             return Some(ResponseError::KafkaStorageError);
         }
         let lacks_replicas = append.acks == Acks::All && permission.isr < permission.min_isr;
-        lacks_replicas.then_some(ResponseError::NotEnoughReplicas)
+        let must_wait = lacks_replicas || self.waits_for_abort(append, permission.loss);
+        must_wait.then_some(ResponseError::NotEnoughReplicas)
+    }
+
+    /// Whether the producer has a transaction whose marker may be lost. Until that is aborted, a batch
+    /// or a commit could join it with a later transaction.
+    fn waits_for_abort(&self, append: &AppendRequest, loss: RecordLoss) -> bool {
+        let is_abort = |marker: Marker| marker.result == TransactionResult::Abort;
+        if loss.is_none() || append.source.marker().is_some_and(is_abort) {
+            return false;
+        }
+        let producers = self.producers.read().expect("no holder panics");
+        let start = producers.transaction_start(append.header.producer_id);
+        start.is_some_and(|start| start < loss.offset)
     }
 
     fn check_sequence(
         &self,
         key: &BatchKey,
         entry: &[PendingBatch],
+        loss: RecordLoss,
     ) -> Result<SequenceCheck, ResponseError> {
         let pending = self.in_flight.iter().flatten().chain(entry);
         let keys: Vec<BatchKey> = pending.filter_map(|batch| batch.key).collect();
@@ -305,7 +320,7 @@ impl Proposer {
         let forgotten = if forgets_all || self.group.log().log_start() > 0 {
             i64::MAX
         } else {
-            self.topic.next_producer_id
+            self.topic.next_producer_id.max(loss.next_producer_id)
         };
         let producers = self.producers.read().expect("no holder panics");
         producers.check(key, keys.iter(), forgotten)

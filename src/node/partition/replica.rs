@@ -180,6 +180,7 @@ impl Replica {
             term,
             isr,
             min_isr: self.min_isr(),
+            loss: self.context.images.borrow().loss(self.group.id()),
         })
     }
 

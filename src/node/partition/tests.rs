@@ -357,6 +357,7 @@ async fn batches_from_before_an_interruption_come_first() {
         (appends, LastRejection::default()),
     );
     let permission = Some(AppendPermission {
+        loss: crate::node::metadata::RecordLoss::default(),
         term: group.status().term,
         isr: 1,
         min_isr: 1,

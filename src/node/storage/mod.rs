@@ -158,6 +158,8 @@ pub struct DamagedLog {
 /// What is left of a damaged log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeptRecords {
+    /// The log had the damaged records twice.
+    All,
     /// The records before this offset.
     Before(i64),
     /// The records outside these ranges of offsets. The log has no other voter.

@@ -62,7 +62,7 @@ impl GroupLog {
         visible.first_seen = ends.map(seen).collect();
     }
 
-    /// The log end, if the log has records and all are too old. A purge would leave the last segment, because
+    /// The log end, if the log has records and all are too old, or `retention_bytes` is 0. A purge would leave the last segment, because
     /// it is not sealed.
     pub fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
         let visible = self.inner.lock();
@@ -73,7 +73,10 @@ impl GroupLog {
             .iter()
             .chain(uncompacted(&visible.view))
         {
-            if segment.end_offset > end && !limits.is_expired(&visible, segment) {
+            if segment.end_offset > end
+                && limits.retention_bytes != 0
+                && !limits.is_expired(&visible, segment)
+            {
                 return None;
             }
             end = end.max(segment.end_offset);

@@ -297,6 +297,18 @@ impl LogView {
         removed
     }
 
+    /// Purges up to the end of a sealed segment, and removes that segment even if it is the last one.
+    pub fn purge_whole_segments(&mut self, last: &Segment) -> Vec<Segment> {
+        let mut removed = self.purge(last.last, last.end_offset);
+        removed.extend(
+            self.segments
+                .extract_if(.., |segment| segment.first <= last.first),
+        );
+        self.must_open |= self.segments.is_empty();
+        self.committed = self.committed.max(self.purged);
+        removed
+    }
+
     fn reset(&mut self, at: LogPosition, next_offset: i64) -> Vec<Segment> {
         self.purged = Some(at);
         self.last = Some(at);

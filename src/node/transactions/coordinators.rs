@@ -22,7 +22,7 @@ use crate::node::cluster::Cluster;
 use crate::node::coordinator::{self, HostedCoordinators, InternalTopic};
 
 /// The internal topic that holds the state of all transactional ids.
-const STATE_TOPIC: &str = "__transaction_state";
+pub const STATE_TOPIC: &str = "__transaction_state";
 /// The version of AddPartitionsToTxn between nodes: the latest one.
 const ADD_PARTITIONS: i16 = 5;
 
@@ -76,7 +76,8 @@ impl TransactionCoordinators {
                 }
             }
         };
-        self.hosted.run_until_closed(ending).await;
+        let both = async { tokio::join!(ending, self.abort_orphans()).0 };
+        self.hosted.run_until_closed(both).await;
     }
 
     /// Asks the coordinator, on any node, whether these partitions are part of the producer's

@@ -7,6 +7,7 @@
 //! - `transaction`: one transactional id as a pure state machine;
 //! - `table`: all transactional ids of one partition, run by `node::coordinator`;
 //! - `markers`: ends transactions on their partitions, on any node;
+//! - `orphans`: aborts the transactions that are left open after a loss of records;
 //! - `coordinators` and `api`: find the coordinator of a request, and convert requests and responses.
 //!
 //! ```text
@@ -23,6 +24,7 @@ mod api;
 mod coordinators;
 mod limits;
 mod markers;
+mod orphans;
 mod records;
 mod remote;
 mod table;

@@ -257,6 +257,18 @@ impl StateMachine for TransactionTable {
         Ok(())
     }
 
+    /// Forgets the ids, as if they had expired. With an old state, the coordinator would give out an epoch
+    /// twice, or apply an old outcome to a later transaction.
+    fn distrust_before(&mut self, offset: i64) {
+        for (id, _) in self
+            .by_id
+            .extract_if(|_, transaction| transaction.offset < offset)
+        {
+            self.timers.arm(&id, None);
+            self.unsent.remove(&id);
+        }
+    }
+
     fn loaded(&mut self, epoch: i32, _now: EventTime) {
         self.epoch = epoch;
     }

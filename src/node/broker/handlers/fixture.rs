@@ -8,7 +8,7 @@ use kafka_protocol::messages::{ApiKey, ResponseKind};
 use super::view::ClusterView;
 use crate::model::{ClusterId, GroupId, NodeId, NodePorts, NodeSpec, Peer, Settings, TopicId};
 use crate::node::cluster::Leadership;
-use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, TopicImage};
+use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
 use crate::protocol::api::supported_api;
 use crate::protocol::frame::{RequestHead, decode_response, encode_response};
 
@@ -52,6 +52,7 @@ impl Fixture {
             replicas: replicas(index),
             initialiser: replicas(index)[0],
             added_at: 0,
+            loss: RecordLoss::default(),
             reassignment: Reassignment::default(),
         });
         let topic = TopicImage {

@@ -6,7 +6,7 @@
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::*;
-use crate::node::metadata::Reassignment;
+use crate::node::metadata::{Reassignment, RecordLoss};
 use crate::node::raft::Voters;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -249,6 +249,7 @@ impl Model for MemberIds {
             extra_voter: None,
             initialiser: NODES[0],
             added_at: 0,
+            loss: RecordLoss::default(),
             reassignment: Reassignment::default(),
         };
         vec![State {

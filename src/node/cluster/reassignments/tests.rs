@@ -1,5 +1,5 @@
 use super::*;
-use crate::node::metadata::Reassignment;
+use crate::node::metadata::{Reassignment, RecordLoss};
 
 fn assignment(replicas: &[u64]) -> Assignment {
     Assignment {
@@ -14,6 +14,7 @@ fn moving(from: &[u64], to: &[u64]) -> PartitionImage {
         extra_voter: None,
         initialiser: NodeId(from[0]),
         added_at: 0,
+        loss: RecordLoss::default(),
         reassignment: Reassignment::default(),
     };
     partition.move_to(&assignment(to), 7);
@@ -99,4 +100,20 @@ fn only_a_cancellation_goes_on_while_a_remaining_replica_is_down() {
         Some(assignment(&[1, 3]).replicas)
     );
     assert_eq!(required(&partition, &[2, 3]), None);
+}
+
+#[test]
+fn a_move_does_not_wait_for_an_extra_voter_that_is_down() {
+    let mut partition = moving(&[1], &[1]);
+    let target = Assignment {
+        extra_voter: Some(NodeId(2)),
+        ..assignment(&[1, 3])
+    };
+    partition.move_to(&target, 8);
+    let members = members(&partition, &[1], &[2, 3]);
+    let required = |down| required_nodes(&partition, &members, |node| node != NodeId(down));
+    assert_eq!(
+        (required(2), required(3)),
+        (Ok(target.replicas), Err(NodeId(3)))
+    );
 }

@@ -54,6 +54,8 @@ impl ReplicaReport {
 pub struct RecoveryTarget {
     pub term: u64,
     pub end: Option<LogPosition>,
+    /// Whether committed entries may be on no replica any more.
+    pub may_lose_records: bool,
 }
 
 /// A replica that recovers, and the reports of the other voters.
@@ -102,7 +104,18 @@ impl RecoveringReplica {
         Some(RecoveryTarget {
             term: self.term().max(self.announced_term),
             end: ends.into_iter().max().flatten().filter(|end| end.index > 0),
+            may_lose_records: self.is_only_voter(),
         })
+    }
+
+    /// Whether this replica has committed entries alone, because all other members are learners.
+    fn is_only_voter(&self) -> bool {
+        let is_learner = |report: &ReplicaReport| {
+            self.are_changing
+                && report.recovery == RecoveryState::Complete
+                && report.electors.is_none()
+        };
+        self.reports.values().all(is_learner)
     }
 
     /// Whether the group is known to have held entries.
@@ -128,7 +141,11 @@ impl RecoveringReplica {
             report.last.is_none() && report.term == 0 && is_intact
         };
         let new = unused(&self.own) && self.reports.values().all(unused);
-        new.then_some(RecoveryTarget { term: 0, end: None })
+        new.then_some(RecoveryTarget {
+            term: 0,
+            end: None,
+            may_lose_records: false,
+        })
     }
 
     /// Returns the furthest end of the logs that the voters still have. Used only if the user
@@ -137,7 +154,11 @@ impl RecoveringReplica {
         let lasts = self.reports.values().map(|report| report.last);
         let end = lasts.chain([self.own.last]).max().flatten();
         let term = self.term().max(self.announced_term);
-        (self.reports.len() == self.others.len()).then_some(RecoveryTarget { term, end })
+        (self.reports.len() == self.others.len()).then_some(RecoveryTarget {
+            term,
+            end,
+            may_lose_records: true,
+        })
     }
 
     /// The term in which this replica has to make all members voters, if it has to: no member can be elected,

@@ -104,6 +104,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             next,
             ..
         } = standby;
+        coordinator.distrust_before(self.log.loss().offset);
         coordinator.loaded(epoch, now());
         let took = began.elapsed();
         tracing::info!(partition, epoch, ?took, "loaded {}", M::CONTENT);

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::model::GroupId;
 use crate::node::coordinator::limits;
+use crate::node::metadata::RecordLoss;
 use crate::node::partition::{Acks, Appended, Offsets, Partition, TransactionGuard};
 
 /// A replica of one partition of an internal topic; see [`Partition`] for each method.
@@ -19,6 +20,9 @@ pub trait StateLog: Send + Sync + 'static {
     /// Succeeds after a majority has confirmed that this replica still leads.
     fn confirm_leadership(&self) -> impl Future<Output = Result<(), ResponseError>> + Send;
     fn offsets(&self) -> Offsets;
+    fn loss(&self) -> RecordLoss {
+        RecordLoss::default()
+    }
     /// Changes when the high watermark moves.
     fn watch_offsets(&self) -> watch::Receiver<Offsets>;
     /// Reads whole batches below the high watermark, starting with the batch that contains `from`.
@@ -54,6 +58,10 @@ impl StateLog for Partition {
 
     fn offsets(&self) -> Offsets {
         Partition::offsets(self)
+    }
+
+    fn loss(&self) -> RecordLoss {
+        Partition::loss(self)
     }
 
     fn watch_offsets(&self) -> watch::Receiver<Offsets> {

@@ -141,6 +141,11 @@ impl ProducerTable {
         Ok(SequenceCheck::Fresh)
     }
 
+    /// The first offset of the producer's open transaction.
+    pub fn transaction_start(&self, producer_id: i64) -> Option<i64> {
+        self.by_id.get(&producer_id)?.transaction.first_offset
+    }
+
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         let producer = self.by_id.get(&producer_id);
         let open = producer.filter(|producer| producer.transaction.first_offset.is_some());

@@ -2,6 +2,7 @@
 //!
 //! Raft cannot resend compacted records as entries. So a log that has other voters starts again empty,
 //! and gets the leader's segments with a snapshot. The only voter loses just the damaged blocks.
+//! Nothing is lost as long as a log has the records twice, as entries and compacted.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +15,7 @@ use crate::node::storage::epochs::EpochTable;
 use crate::node::storage::group::directory;
 use crate::node::storage::index_row::{IndexRow, ROW};
 use crate::node::storage::snapshots::SnapshotFiles;
-use crate::node::storage::view::Segment;
+use crate::node::storage::view::{LogView, Segment};
 use crate::node::storage::{DamagedLog, GroupId, KeptRecords, StoredMembers, VoterCheck};
 use crate::protocol::records::{BatchBuilder, emptied, patch};
 
@@ -25,8 +26,11 @@ impl Recovery {
         voter_check: Option<VoterCheck>,
     ) -> io::Result<()> {
         for (id, what) in self.damaged(|view| &view.compacted)? {
-            let vote = self.segment_writer.groups[&id].view.vote;
-            if let Some(members) = self.newest_members(id, snapshots.get(&id))?
+            let view = &self.segment_writer.groups[&id].view;
+            let vote = view.vote;
+            if view.purged.is_none() && view.lost.is_none() {
+                self.undo_compaction(id, snapshots.get(&id), what)?;
+            } else if let Some(members) = self.newest_members(id, snapshots.get(&id))?
                 && let (Some(check), Some(vote)) = (voter_check, vote)
                 && (check.is_only_voter)(check.node, vote, members)
             {
@@ -37,6 +41,68 @@ impl Recovery {
             }
         }
         Ok(())
+    }
+
+    /// Removes the compacted segments of a log that has all its entries. The snapshots go first, because they lack
+    /// the aborted transactions that compaction has removed.
+    fn undo_compaction(
+        &mut self,
+        id: GroupId,
+        snapshots: Option<&SnapshotFiles>,
+        what: String,
+    ) -> io::Result<()> {
+        if let Some(snapshots) = snapshots {
+            for name in snapshots.drop_beyond(None) {
+                snapshots.discard(&name)?;
+            }
+            self.disk.sync_dir(&directory(id))?;
+        }
+        let view = self.view_mut(id);
+        view.tombstones_upto = 0;
+        let removed = std::mem::take(&mut view.compacted);
+        self.discard_copies(id, &removed, what);
+        Ok(())
+    }
+
+    /// Purges damaged entries that compaction has replaced. Returns whether the log is valid now.
+    pub fn purge_damaged(&mut self, id: GroupId) -> io::Result<bool> {
+        let view = &self.segment_writer.groups[&id].view;
+        let Some(compacted) = view.compacted.last() else {
+            return Ok(false);
+        };
+        let (snapshots, _reported_later) = SnapshotFiles::find(&self.disk, id)?;
+        let is_replaced = |segment: &Segment| {
+            segment.end_offset <= compacted.end_offset && snapshots.has(segment.last)
+        };
+        let Some(last) = view.segments.iter().rposition(is_replaced) else {
+            return Ok(false);
+        };
+        let damage = verify::first_damage(&self.file_cache, id, view, &view.segments[..=last])?;
+        let Some((_, what)) = damage else {
+            return Ok(false);
+        };
+        let (last, view) = (view.segments[last], self.view_mut(id));
+        let removed = view.purge_whole_segments(&last);
+        self.discard_copies(id, &removed, what.to_string());
+        let view = &self.segment_writer.groups[&id].view;
+        Ok(verify::first_damage(&self.file_cache, id, view, &view.segments)?.is_none())
+    }
+
+    /// Deletes segments whose records the log also has in others.
+    fn discard_copies(&mut self, id: GroupId, segments: &[Segment], what: String) {
+        for segment in segments {
+            self.segment_writer
+                .discard(id, &[segment.data_file(), segment.row_file()]);
+        }
+        self.damage.push(DamagedLog {
+            group: id,
+            what,
+            kept: KeptRecords::All,
+        });
+    }
+
+    fn view_mut(&mut self, id: GroupId) -> &mut LogView {
+        &mut self.segment_writer.groups.entry(id).or_default().view
     }
 
     /// `None` if the log may have lost its newest membership.
@@ -95,10 +161,7 @@ impl Recovery {
                 kept: KeptRecords::AllBut(gaps),
             });
         }
-        self.segment_writer
-            .groups
-            .entry(id)
-            .and_modify(|log| log.view = view);
+        *self.view_mut(id) = view;
         Ok(())
     }
 

@@ -204,7 +204,7 @@ impl Recovery {
             self.segment_writer.groups.insert(id, written);
         }
         for (id, what) in self.damaged(|view| &view.segments)? {
-            if !self.restore(id)? {
+            if !self.purge_damaged(id)? && !self.restore(id)? {
                 self.truncate_damaged(id)?;
                 self.fail(id, what);
             }

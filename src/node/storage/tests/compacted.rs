@@ -223,6 +223,41 @@ fn a_log_with_other_replicas_starts_again_if_a_compacted_segment_is_damaged() {
 }
 
 #[test]
+fn nothing_is_lost_while_the_log_has_the_damaged_records_twice() {
+    for (is_compacted, wanted) in [(true, expected(0, 200)), (false, expected(156, 200))] {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = open(dir.path());
+        let log = records(&storage, 0);
+        fill(&log, 200).unwrap();
+        compact(&log, 156).unwrap();
+        let view = log.inner.lock().view.clone();
+        let segment = if is_compacted {
+            view.compacted[0]
+        } else {
+            view.segments[1]
+        };
+        let path = dir
+            .path()
+            .join(&log.inner.directory)
+            .join(segment.data_file());
+        storage.close().unwrap();
+        drop((log, storage));
+        fs::write(path, b"damaged").unwrap();
+        for reports in [1, 0] {
+            let (storage, damage) = Storage::open(dir.path(), OPTIONS).unwrap();
+            let log = records(&storage, 0);
+            assert_eq!(
+                (damage.len(), log.state().lost),
+                (reports, None),
+                "{damage:?}"
+            );
+            assert_eq!(offsets(&log), wanted);
+            storage.close().unwrap();
+        }
+    }
+}
+
+#[test]
 fn a_compacted_log_without_its_directory_starts_again() {
     let dir = tempfile::tempdir().unwrap();
     damage_compacted(dir.path(), Segment::data_file);

@@ -11,9 +11,9 @@ use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnT
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 
 use super::coordinators::{CoordinatorLookup, TransactionCoordinators};
-use super::limits;
 use super::table::{Effects, TransactionTable};
 use super::transaction::TransactionResponse;
+use super::{limits, orphans};
 use crate::node::coordinator::{self, RequestId, StateLog};
 
 impl TransactionCoordinators {
@@ -35,6 +35,9 @@ impl TransactionCoordinators {
                     .into()
             }
             RequestKind::DescribeTransactions(it) => describe::describe(shard, it).await.into(),
+            RequestKind::ListTransactions(it) if orphans::is_query(&it) => {
+                self.answer_query(&it).await.into()
+            }
             RequestKind::ListTransactions(it) => describe::list(self.hosted.all(), it).await.into(),
             other => return Err(other),
         })

@@ -21,7 +21,7 @@ use super::*;
 use crate::model::{NodeId, TopicId};
 use crate::node::coordinator::CoordinatorShard;
 use crate::node::coordinator::memory_log::MemoryLog;
-use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, TopicImage};
+use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
 use crate::node::transactions::api::{add_partitions, describe, end, init};
 use crate::node::transactions::coordinators::CoordinatorLookup;
 use crate::protocol::api::supported_api;
@@ -79,6 +79,7 @@ fn image() -> MetadataImage {
         replicas: vec![NodeId(1)],
         initialiser: NodeId(1),
         added_at: 0,
+        loss: RecordLoss::default(),
         reassignment: Reassignment::default(),
     };
     let topic = TopicImage {

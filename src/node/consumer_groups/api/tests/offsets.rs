@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::*;
 use crate::model::{NodeId, TopicId};
 use crate::node::consumer_groups::api::offsets;
-use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, TopicImage};
+use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
 
 /// The topic of [`image`].
 const TOPIC: TopicId = TopicId(Uuid::from_u128(1));
@@ -34,6 +34,7 @@ fn image_of(id: TopicId) -> MetadataImage {
         replicas: vec![NodeId(1)],
         initialiser: NodeId(1),
         added_at: 0,
+        loss: RecordLoss::default(),
         reassignment: Reassignment::default(),
     };
     let topic = TopicImage {

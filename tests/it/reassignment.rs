@@ -1,7 +1,7 @@
 //! Moves the replicas of a partition from node to node while records are written, and kills its
 //! leader and the whole cluster in between.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use chronik_dev::client::admin::{Admin, NewTopic};
 use chronik_dev::model::NodeId;
@@ -45,8 +45,8 @@ async fn has_moved(cluster: &Cluster, replicas: &[NodeId]) {
     .await;
 }
 
-/// Writes numbered records until `stop` is set. Returns the acknowledged ones.
-async fn write(cluster: &Cluster, stop: &AtomicBool) -> Vec<Vec<u8>> {
+/// Writes numbered records until `stop` is set. Counts and returns the acknowledged ones.
+async fn write(cluster: &Cluster, stop: &AtomicBool, count: &AtomicUsize) -> Vec<Vec<u8>> {
     let mut acked = Vec::new();
     while !stop.load(Ordering::Relaxed) {
         let value = format!("{}", acked.len()).into_bytes();
@@ -54,6 +54,7 @@ async fn write(cluster: &Cluster, stop: &AtomicBool) -> Vec<Vec<u8>> {
             let put = produce::one(cluster.kafka(node), ORDERS, &value, SOON).await;
             if put.is_ok() {
                 acked.push(value);
+                count.fetch_add(1, Ordering::Relaxed);
                 break;
             }
         }
@@ -61,7 +62,7 @@ async fn write(cluster: &Cluster, stop: &AtomicBool) -> Vec<Vec<u8>> {
     acked
 }
 
-async fn move_replicas(cluster: &Cluster) {
+async fn move_replicas(cluster: &Cluster, count: &AtomicUsize) {
     let [one, two, three] = NODES;
     let targets = [
         &[two][..],
@@ -77,6 +78,14 @@ async fn move_replicas(cluster: &Cluster) {
         })
         .await;
         has_moved(cluster, replicas).await;
+        let goal = count.load(Ordering::Relaxed) + 20;
+        until("the new replicas take records", async || {
+            let now = count.load(Ordering::Relaxed);
+            (now >= goal)
+                .then_some(())
+                .ok_or(format!("{now} of {goal}"))
+        })
+        .await;
     }
     // The next leader has to continue the move.
     let leader = cluster.leader(ORDERS.0, ORDERS.1).await;
@@ -97,9 +106,9 @@ async fn replicas_move_under_load() {
         configs: Vec::new(),
     };
     cluster.create(topic).await;
-    let stop = AtomicBool::new(false);
-    let (acked, ()) = tokio::join!(write(&cluster, &stop), async {
-        move_replicas(&cluster).await;
+    let (stop, count) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let (acked, ()) = tokio::join!(write(&cluster, &stop, &count), async {
+        move_replicas(&cluster, &count).await;
         stop.store(true, Ordering::Relaxed);
     });
 
@@ -185,7 +194,7 @@ async fn the_leader_epoch_rises_although_no_node_remembers_it() {
     let cluster = moved_to(&[two]).await;
     let epoch = async || {
         let view = cluster.controller().await.metadata(None).await.unwrap();
-        view.topic(ORDERS.0).unwrap().partitions[0].leader_epoch
+        view.topic(ORDERS.0).unwrap().partitions[0].epoch
     };
     let (before, data) = (epoch().await, cluster.node(two).await.data_dir);
     cluster.down().await;

@@ -405,6 +405,7 @@ mod tests {
             faults: Vec::new(),
             leaderless_partitions: Vec::new(),
             retries: Vec::new(),
+            losses: Vec::new(),
             direct: false,
             ephemeral: false,
             supervisor_pid: 1,

@@ -29,6 +29,6 @@ pub use report::{NodeExit, NodeReport};
 pub use seal::{SealError, seal, unseal};
 pub use settings::{SettingError, Settings, SyncMode};
 pub use status::{
-    LastingRetry, LinkStatus, MetadataStatus, NodeStatus, PartitionStatus, ReplicaRole,
-    StuckReplica,
+    LastingRetry, LinkStatus, LostRecords, MetadataStatus, NodeStatus, PartitionStatus,
+    ReplicaRole, StuckReplica,
 };

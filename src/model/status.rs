@@ -42,6 +42,29 @@ pub struct NodeStatus {
     pub stuck: Vec<StuckReplica>,
     #[serde(default)]
     pub retries: Vec<LastingRetry>,
+    /// The losses of all partitions of the cluster.
+    #[serde(default)]
+    pub losses: Vec<LostRecords>,
+}
+
+/// The last time that a partition went on although it had no complete replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostRecords {
+    /// `TOPIC/PARTITION`.
+    pub partition: String,
+    /// The log end after the loss. New records have the offsets from here on.
+    pub offset: i64,
+}
+
+impl fmt::Display for LostRecords {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { partition, offset } = self;
+        write!(
+            f,
+            "{partition} had no complete replica; its records from offset {offset} on and its open \
+             transactions, if any, were lost"
+        )
+    }
 }
 
 /// Work that a node has retried for some seconds without success.

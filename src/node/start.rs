@@ -312,6 +312,7 @@ async fn connect(
             peers: links.peers(),
             ticks: ticks.subscribe(),
             images: metadata.image.subscribe(),
+            has_metadata: watch::Sender::new(false),
             settings: Arc::new(spec.settings.clone()),
             compaction: CompactionThread::start(),
         },

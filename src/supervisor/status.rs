@@ -13,7 +13,7 @@ use super::event::StartPhase;
 use super::process::exit::LastErrors;
 use crate::client::LeaderlessPartition;
 use crate::client::status::StatusPort;
-use crate::model::{ClusterId, LastingRetry, NodeId, NodePorts, ReplicaRole};
+use crate::model::{ClusterId, LastingRetry, LostRecords, NodeId, NodePorts, ReplicaRole};
 
 /// A completed phase of the start.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -106,6 +106,9 @@ pub struct ClusterStatus {
     /// Work that nodes keep retrying; absent if there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retries: Vec<LastingRetry>,
+    /// Partitions that have lost records; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<LostRecords>,
     /// Whether Raft connections run without relays.
     pub direct: bool,
     /// Whether the directory is removed when the cluster stops.

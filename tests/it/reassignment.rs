@@ -186,6 +186,12 @@ async fn the_only_replica_serves_again_after_it_has_moved_and_lost_its_disk() {
     })
     .await;
     has_moved(&cluster, &[two]).await;
+    let losses = cluster.status().await.losses;
+    let lost: Vec<_> = losses
+        .iter()
+        .map(|loss| (&*loss.partition, loss.offset))
+        .collect();
+    assert_eq!(lost, [("orders/0", 0)]);
 }
 
 #[tokio::test]

@@ -37,6 +37,7 @@ const TIMEOUT_MS: i32 = 600_000;
 
 const INVALID_PRODUCER_EPOCH: i16 = 47;
 const PRODUCER_FENCED: i16 = 90;
+const TRANSACTION_ABORTABLE: i16 = 120;
 
 /// Sends a request in a version that [`Connection`] does not use.
 async fn call(
@@ -79,11 +80,11 @@ async fn coordinator(cluster: &Cluster) -> NodeId {
     .await
 }
 
-/// The result of a request: retriable errors are repeated, and these two end the producer.
+/// The result of a request: retriable errors are repeated, and these three end the transaction.
 fn result(code: i16) -> Result<Result<(), i16>, String> {
     match code {
         0 => Ok(Ok(())),
-        INVALID_PRODUCER_EPOCH | PRODUCER_FENCED => Ok(Err(code)),
+        INVALID_PRODUCER_EPOCH | PRODUCER_FENCED | TRANSACTION_ABORTABLE => Ok(Err(code)),
         other => Err(format!("error {other}")),
     }
 }
@@ -398,4 +399,23 @@ async fn a_transaction_that_its_coordinator_has_lost_is_aborted() {
     next.write("second").await.unwrap();
     next.end(true).await.unwrap();
     shows(&cluster, &["first", "second"]).await;
+}
+
+#[tokio::test]
+async fn a_transaction_does_not_commit_after_one_of_its_partitions_has_lost_records() {
+    let cluster = Cluster::up(Data::Kept).await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    keep_one_replica(&cluster, TOPIC).await;
+    let mut producer = Producer::start(&cluster).await;
+    producer.write("partly lost").await.unwrap();
+    let leader = cluster.kafka(NODES[0]);
+    produce::one(leader, (TOPIC, 0), b"damage here", SOON)
+        .await
+        .unwrap();
+    restart_with_damage(&cluster, b"damage here").await;
+    assert_eq!(producer.end(true).await, Err(TRANSACTION_ABORTABLE));
+    producer.end(false).await.unwrap();
+    producer.write("next").await.unwrap();
+    producer.end(true).await.unwrap();
+    shows(&cluster, &["next"]).await;
 }

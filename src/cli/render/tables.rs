@@ -48,6 +48,8 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
         .iter()
         .map(|retry| escape(&retry.to_string()));
     parts.extend(retries.map(|retry| format!("{} {retry}", style.yellow("retrying:"))));
+    let losses = status.losses.iter();
+    parts.extend(losses.map(|loss| format!("{} {loss}", style.yellow("note:"))));
     let dead = status.nodes.iter().filter(|node| node.died);
     parts.extend(dead.map(|node| death(&status.cluster, node, style)));
     parts.join("\n")

@@ -10,6 +10,7 @@
 //!
 //! A new cluster recovers in the same way: if no voter has any entries, nothing was lost.
 
+mod loss;
 #[cfg(test)]
 mod model;
 mod reports;
@@ -25,12 +26,11 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
-use crate::model::{BootId, GroupId, NodeId, NodeReport, defaults};
+use crate::model::{BootId, GroupId, NodeId, defaults};
 use crate::node::leadership::PeerTable;
 use crate::node::link::PeerMethod;
-use crate::node::metadata::{Command, MetadataImage};
+use crate::node::metadata::MetadataImage;
 use crate::node::raft::{RaftGroup, RecoveryState, ReplicaNodes};
-use crate::node::report::report;
 use crate::node::retry::Retry;
 use crate::node::storage::LogPosition;
 use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport};
@@ -68,6 +68,8 @@ struct GroupReport {
     announced_term: u64,
     /// The offset after the replica's last record.
     log_end: i64,
+    /// The number of the partition's losses in the node's metadata.
+    losses: u64,
 }
 
 /// The offset after the last record of the log that wins an election.
@@ -274,7 +276,7 @@ impl Recoverer {
     /// Lets a replica take part in its group again. The group goes on at the offset `log_end`.
     async fn recover(
         &self,
-        group: &RaftGroup,
+        group: &Arc<RaftGroup>,
         conclusion: RecoveryTarget,
         log_end: i64,
     ) -> io::Result<()> {
@@ -285,7 +287,7 @@ impl Recoverer {
             disk_loss.set(end.index.max(disk_loss.get())).await?;
         }
         if conclusion.may_lose_records && !id.is_metadata() {
-            self.record_loss(id, log_end).await?;
+            self.record_loss(group, log_end).await?;
             if term == 0 && group.log().state().vote.is_none() {
                 term = self.cluster.image().loss(id).count * TERMS_PER_LOSS;
             }
@@ -295,31 +297,6 @@ impl Recoverer {
             let (last, kept) = (group.log().state().last, group.log().log_end());
             tracing::info!(group = %id, ?end, ?last, kept, "the replica has recovered");
         }
-        Ok(())
-    }
-
-    /// Stores a loss in the metadata, before the partition gets a leader. Producers and transactions
-    /// depend on records that may be gone.
-    async fn record_loss(&self, id: GroupId, offset: i64) -> io::Result<()> {
-        let command = Command::RecordLoss {
-            topic: id.topic,
-            partition: id.partition,
-            offset,
-        };
-        let deadline = tokio::time::Instant::now() + REPORT_TIMEOUT;
-        self.cluster
-            .propose(&command, deadline)
-            .await
-            .map_err(io::Error::other)?;
-        self.cluster
-            .read_barrier()
-            .await
-            .map_err(io::Error::other)?;
-        let name = self.cluster.image().name_of(id);
-        let text = format!(
-            "{name} has no complete replica; its records from offset {offset} on, if any, are lost"
-        );
-        report(&NodeReport::Notice { text });
         Ok(())
     }
 
@@ -414,6 +391,7 @@ impl Cluster {
                 replica: group.as_deref().map(ReplicaReport::of),
                 announced_term: self.leaders().term(id),
                 log_end: group.map_or(0, |group| group.log().log_end()),
+                losses: self.image().loss(id).count,
             };
             reports.insert(id, report);
         }

@@ -2,8 +2,8 @@
 
 use super::StatusSources;
 use crate::model::{
-    GroupId, LinkStatus, MetadataStatus, NodeId, NodeStatus, PartitionStatus, ReplicaRole,
-    StuckReplica,
+    GroupId, LinkStatus, LostRecords, MetadataStatus, NodeId, NodeStatus, PartitionStatus,
+    ReplicaRole, StuckReplica,
 };
 use crate::node::cluster::{Cluster, Readiness};
 use crate::node::leadership::PeerState;
@@ -35,8 +35,18 @@ impl StatusSources {
             partitions,
             stuck: stuck(cluster),
             retries: retry::lasting(spec.node, &cluster.image()),
+            losses: losses(cluster),
         }
     }
+}
+
+fn losses(cluster: &Cluster) -> Vec<LostRecords> {
+    let image = cluster.image();
+    let losses = image.losses().map(|(id, loss)| LostRecords {
+        partition: image.name_of(id),
+        offset: loss.offset,
+    });
+    losses.collect()
 }
 
 fn stuck(cluster: &Cluster) -> Vec<StuckReplica> {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Assignment;
 use super::config_change::ConfigChange;
 use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage};
-use crate::model::{NodeId, TopicId};
+use crate::model::{GroupId, NodeId, TopicId};
 
 /// Number of producer ids that a node gets at a time.
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
@@ -70,9 +70,9 @@ pub enum Command {
     },
     /// Stores that a partition goes on without its records from `offset` on.
     RecordLoss {
-        topic: TopicId,
-        partition: u32,
+        id: GroupId,
         offset: i64,
+        at_ms: i64,
     },
     /// [`Self::Move`] in the logs of older versions.
     Reassign {
@@ -171,11 +171,7 @@ impl Command {
             } => end_move(image, topic, partition, |moving| {
                 moving.reassignment.version == version
             }),
-            Self::RecordLoss {
-                topic,
-                partition,
-                offset,
-            } => record_loss(image, topic, partition, offset),
+            Self::RecordLoss { id, offset, at_ms } => record_loss(image, id, offset, at_ms),
             Self::Reassign {
                 topic,
                 partition,
@@ -202,11 +198,12 @@ impl Command {
     }
 }
 
-fn record_loss(image: &mut MetadataImage, topic: TopicId, partition: u32, offset: i64) -> Outcome {
+fn record_loss(image: &mut MetadataImage, id: GroupId, offset: i64, at_ms: i64) -> Outcome {
     let next_producer_id = image.next_producer_id;
-    change_partition(image, topic, partition, |partition| {
+    change_partition(image, id.topic, id.partition, |partition| {
         partition.loss = RecordLoss {
             offset,
+            at_ms,
             next_producer_id,
             count: partition.loss.count + 1,
         };

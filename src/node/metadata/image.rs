@@ -41,6 +41,8 @@ pub struct RecordLoss {
     pub offset: i64,
     /// [`MetadataImage::next_producer_id`] at that time. Producers with lower ids may have lost batches.
     pub next_producer_id: i64,
+    /// When the loss was found, in ms since the Unix epoch.
+    pub at_ms: i64,
     /// The number of losses so far.
     pub count: u64,
 }
@@ -151,6 +153,15 @@ impl MetadataImage {
         self.partition(id)
             .map(|partition| partition.loss)
             .unwrap_or_default()
+    }
+
+    /// The partitions that have lost records, each with its last loss.
+    pub fn losses(&self) -> impl Iterator<Item = (GroupId, RecordLoss)> {
+        let partitions = self.topics.values().flat_map(|topic| {
+            let partitions = (0..).zip(&topic.partitions);
+            partitions.map(|(index, partition)| (topic.group(index), partition.loss))
+        });
+        partitions.filter(|(_, loss)| !loss.is_none())
     }
 
     pub fn partition(&self, id: GroupId) -> Option<&PartitionImage> {

@@ -1,6 +1,6 @@
 //! Decides when a producer may begin in a partition with a sequence number other than 0.
 //!
-//! Its records may have been deleted with an earlier topic of the same name. But the batch before
+//! Its records may have been deleted with an earlier topic of the same name, or lost. But the batch before
 //! may also have been rejected, here or before this node had the partition, and then the order
 //! would change. So the first batch is rejected once, with a retriable error: the producer then
 //! resends all rejected batches in order.

@@ -69,7 +69,7 @@ pub fn is_before(first: i32, second: i32) -> bool {
 pub enum SequenceCheck {
     /// The batch is new and continues its producer's sequence.
     Fresh,
-    /// The batch is new and the first one of its producer here, but its sequence number is not 0.
+    /// The batch is new, and its producer's previous one may have been deleted or lost.
     /// [`FirstBatches`](super::first_batches::FirstBatches) decides when it is appended.
     First,
     /// The batch was appended before, at this offset.
@@ -180,6 +180,15 @@ impl ProducerTable {
             ResponseError::DuplicateSequenceNumber
         } else {
             ResponseError::OutOfOrderSequenceNumber
+        })
+    }
+
+    /// Whether the batches between a producer's last one and `key` may be among the records that were lost
+    /// from the offset `loss` on.
+    pub fn may_have_lost_batches(&self, key: &BatchKey, loss: i64) -> bool {
+        self.by_id.get(&key.producer).is_some_and(|known| {
+            let last = known.batches.back();
+            !known.has_passed(key) && last.is_some_and(|(_, _, offset)| *offset < loss)
         })
     }
 

@@ -323,7 +323,15 @@ impl Proposer {
             self.topic.next_producer_id.max(loss.next_producer_id)
         };
         let producers = self.producers.read().expect("no holder panics");
-        producers.check(key, keys.iter(), forgotten)
+        match producers.check(key, keys.iter(), forgotten) {
+            Err(ResponseError::OutOfOrderSequenceNumber)
+                if keys.iter().all(|pending| pending.producer != key.producer)
+                    && producers.may_have_lost_batches(key, loss.offset) =>
+            {
+                Ok(SequenceCheck::First)
+            }
+            checked => checked,
+        }
     }
 
     /// Checks a batch against its producer's transaction, and a marker against the last one.

@@ -40,7 +40,7 @@ pub async fn end_transaction(
     shard: LocalCoordinator<TransactionTable>,
     mut pending: PendingMarkers,
 ) {
-    let epoch = pending.marker.coordinator_epoch;
+    let epoch = pending.epoch;
     let still_leads = || shard.run_maintenance(|table, _| table.epoch()) == Some(epoch);
     let mut retry = Retry::default();
     while !pending.partitions.is_empty() {
@@ -65,7 +65,7 @@ pub async fn end_transaction(
             coordinator::limits::WRITE_WAIT,
             |table, request, effects| table.complete(&pending, request, effects),
         );
-        if let Ok(Some(Ok(_))) = completed.await {
+        if let Ok(Some(Ok(_) | Err(ResponseError::InvalidProducerIdMapping))) = completed.await {
             return;
         }
         tokio::time::sleep(limits::RETRY).await;

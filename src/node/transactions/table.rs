@@ -37,6 +37,8 @@ pub struct PendingMarkers {
     pub id: String,
     pub marker: Marker,
     pub partitions: BTreeSet<(String, i32)>,
+    /// The leader epoch in which this node coordinates.
+    pub epoch: i32,
 }
 
 #[derive(Debug, Default)]
@@ -50,6 +52,8 @@ pub struct TransactionTable {
     failed: HashMap<String, TransactionWrite>,
     /// The leader epoch in which this node coordinates.
     epoch: i32,
+    /// A state at a lower offset may be out of date, because the log has lost records.
+    trusted_from: i64,
 }
 
 impl TransactionTable {
@@ -155,7 +159,11 @@ impl TransactionTable {
                 marker: Marker {
                     producer_id: stored.producer_id,
                     producer_epoch: stored.epoch,
-                    coordinator_epoch: self.epoch,
+                    coordinator_epoch: if transaction.offset < self.trusted_from {
+                        Marker::RESTORED
+                    } else {
+                        self.epoch
+                    },
                     result: match stored.state {
                         TransactionState::PrepareCommit => TransactionResult::Commit,
                         _ => TransactionResult::Abort,
@@ -163,6 +171,7 @@ impl TransactionTable {
                     outcome: Some(transaction.offset),
                 },
                 partitions: stored.partitions.clone(),
+                epoch: self.epoch,
                 id,
             })
         });
@@ -172,6 +181,14 @@ impl TransactionTable {
     /// Ends the transaction whose markers are written. Does nothing if it is complete already: the
     /// caller may be late, and the next transaction may be ending by now.
     pub fn complete(&mut self, ended: &PendingMarkers, request: RequestId, effects: &mut Effects) {
+        if let Some(outdated) = self.by_id.get(&ended.id)
+            && ended.marker.outcome == Some(outdated.offset)
+            && outdated.offset < self.trusted_from
+        {
+            effects.responses.push((request, Ok(outdated.producer())));
+            self.by_id.remove(&ended.id);
+            return;
+        }
         let now_ms = effects.now.wall_ms;
         self.change(&ended.id, request, effects, |it| {
             if it.is_changing {
@@ -257,15 +274,15 @@ impl StateMachine for TransactionTable {
         Ok(())
     }
 
-    /// Forgets the ids, as if they had expired. With an old state, the coordinator would give out an epoch
-    /// twice, or apply an old outcome to a later transaction.
+    /// Forgets the ids, as if they had expired: with an old state, the coordinator would give out an epoch
+    /// twice. A transaction with an outcome is forgotten after its markers are written.
     fn distrust_before(&mut self, offset: i64) {
-        for (id, _) in self
-            .by_id
-            .extract_if(|_, transaction| transaction.offset < offset)
-        {
+        self.trusted_from = offset;
+        let is_forgotten = |_: &String, transaction: &mut Transaction| {
+            transaction.offset < offset && !transaction.is_ending()
+        };
+        for (id, _) in self.by_id.extract_if(is_forgotten) {
             self.timers.arm(&id, None);
-            self.unsent.remove(&id);
         }
     }
 

@@ -11,6 +11,7 @@ use super::limits;
 use super::records::{
     NO_EPOCH, NO_PRODUCER_ID, ProtocolVersion, TransactionState, TransactionValue,
 };
+use crate::node::metadata::MetadataImage;
 use crate::node::planted_bugs;
 use crate::protocol::records::TransactionResult;
 
@@ -287,6 +288,21 @@ impl Transaction {
             self.stored.state,
             TransactionState::PrepareCommit | TransactionState::PrepareAbort
         )
+    }
+
+    /// Whether the producer's transaction is open, and began before one of its partitions lost records.
+    /// Then it must not commit: its records there are gone or aborted.
+    pub fn has_lost_records(&self, producer: Producer, image: &MetadataImage) -> bool {
+        let has_later_loss = |(topic, index): &(String, i32)| {
+            let loss = image
+                .topic(topic)
+                .map(|topic| image.loss(topic.group(*index as u32)));
+            loss.is_some_and(|loss| loss.at_ms >= self.stored.started_at)
+        };
+        self.stored.state == TransactionState::Ongoing
+            && !self.is_changing
+            && producer == self.producer()
+            && self.stored.partitions.iter().any(has_later_loss)
     }
 
     /// Commits or aborts the transaction.

@@ -37,6 +37,10 @@ pub struct Marker {
 }
 
 impl Marker {
+    /// The coordinator epoch of an outcome from a log that has lost later records. The producer may have
+    /// begun other transactions since, so such a marker only counts where that outcome is still missing.
+    pub const RESTORED: i32 = -1;
+
     /// Builds the control batch; `timestamp` is in ms.
     pub fn build(&self, timestamp: i64) -> Bytes {
         let mut key = BytesMut::with_capacity(4);

@@ -265,6 +265,7 @@ impl Supervisor {
             faults: self.faults(),
             leaderless_partitions: Vec::new(),
             retries: Vec::new(),
+            losses: Vec::new(),
             direct: self.spec.direct,
             ephemeral: self.spec.ephemeral,
             supervisor_pid: std::process::id(),

@@ -92,7 +92,7 @@ pub async fn metadata_within(
     view.map_err(|error| error.to_string())
 }
 
-/// Adds the nodes' [`NodePartitionStats`], retries and the partitions without a leader to the status. If a
+/// Adds the nodes' [`NodePartitionStats`], retries, losses and the partitions without a leader to the status. If a
 /// node does not answer in time, its `load` stays empty.
 pub async fn fill_in(status: &mut ClusterStatus) {
     let answers = node_statuses(status).await;
@@ -102,6 +102,8 @@ pub async fn fill_in(status: &mut ClusterStatus) {
             node.load = Some(load);
         }
     }
+    let newest = answers.iter().max_by_key(|node| node.metadata.applied);
+    status.losses = newest.map(|node| node.losses.clone()).unwrap_or_default();
     status.retries = answers.into_iter().flat_map(|node| node.retries).collect();
     let ready = status.nodes.iter().filter(|node| node.is_ready());
     let brokers: Vec<SocketAddr> = ready.map(|node| loopback(node.ports.kafka)).collect();

@@ -41,6 +41,7 @@ pub fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
         not_ready_reason: None,
         stuck: Vec::new(),
         retries: Vec::new(),
+        losses: Vec::new(),
         disk_full: false,
         leaving: false,
         metadata: MetadataStatus {
@@ -84,6 +85,7 @@ pub fn cluster() -> ClusterStatus {
         faults: Vec::new(),
         leaderless_partitions: Vec::new(),
         retries: Vec::new(),
+        losses: Vec::new(),
         direct: false,
         engine: None,
         container_bootstrap: None,

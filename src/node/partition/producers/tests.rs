@@ -207,3 +207,11 @@ fn the_table_survives_its_bytes() {
     assert_eq!(decoded, producers);
     assert!(ProducerTable::decode(&mut Bytes::from_static(&[0, 0, 1])).is_err());
 }
+
+#[test]
+fn only_the_first_batch_after_a_loss_may_leave_a_gap() {
+    let producers = noted(&[(0, 4), (5, 9)]);
+    assert!(producers.may_have_lost_batches(&key(20, 20), 110));
+    assert!(!producers.may_have_lost_batches(&key(20, 20), 105));
+    assert!(!producers.may_have_lost_batches(&key(1, 1), 110));
+}

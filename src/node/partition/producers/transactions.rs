@@ -132,7 +132,8 @@ impl ProducerTable {
             let offset = transaction.last_marker.unwrap_or(NO_OFFSET);
             return Ok(SequenceCheck::Duplicate(offset));
         }
-        if marker.coordinator_epoch < transaction.coordinator_epoch {
+        let is_restored = marker.coordinator_epoch == Marker::RESTORED && marker.outcome.is_some();
+        if marker.coordinator_epoch < transaction.coordinator_epoch && !is_restored {
             return Err(ResponseError::TransactionCoordinatorFenced);
         }
         if marker.producer_epoch < producer.epoch {

@@ -1,42 +1,62 @@
 //! EndTxn (26): commits or aborts a transaction. The response is sent when the outcome is stored; the
 //! markers follow.
 
+use std::sync::Arc;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use super::{check_id, without_fenced, write};
 use crate::node::cluster::Cluster;
 use crate::node::coordinator::StateLog;
+use crate::node::metadata::MetadataImage;
 use crate::node::transactions::coordinators::CoordinatorLookup;
 use crate::node::transactions::records::{NO_PRODUCER_ID, ProtocolVersion};
-use crate::node::transactions::transaction::{Ending, Producer, TransactionResponse};
+use crate::node::transactions::transaction::{Ending, Producer, Transaction, TransactionResponse};
 use crate::protocol::records::TransactionResult;
 
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED: i16 = 2;
+/// The first version whose clients know TRANSACTION_ABORTABLE.
+const ABORTABLE: i16 = 4;
 /// The first version whose clients take a new epoch from the response (KIP-890).
 const NEW_EPOCHS: i16 = 5;
 
-/// Allocates a producer id if the epochs of the current one are exhausted.
-pub async fn new_id(
-    cluster: &Cluster,
-    version: i16,
-    request: &EndTxnRequest,
-) -> Result<i64, ResponseError> {
-    if version >= NEW_EPOCHS && producer(request).is_exhausted() {
-        return cluster.allocate_producer_id().await;
+/// What an EndTxn needs from the cluster.
+pub struct EndContext {
+    /// A new producer id, if the epochs of the current one are exhausted.
+    pub new_id: Result<i64, ResponseError>,
+    pub image: Arc<MetadataImage>,
+}
+
+impl EndContext {
+    pub async fn of(cluster: &Cluster, version: i16, request: &EndTxnRequest) -> Self {
+        let new_id = if version >= NEW_EPOCHS && producer(request).is_exhausted() {
+            cluster.allocate_producer_id().await
+        } else {
+            Ok(NO_PRODUCER_ID)
+        };
+        let image = cluster.image();
+        Self { new_id, image }
     }
-    Ok(NO_PRODUCER_ID)
 }
 
 pub async fn handle<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,
     request: &EndTxnRequest,
-    new_id: Result<i64, ResponseError>,
+    context: EndContext,
 ) -> EndTxnResponse {
-    let ended = match new_id {
-        Ok(new_id) => end(shard, version, request, new_id).await,
+    let ended = match context.new_id {
+        Ok(new_id) => {
+            end(
+                shard,
+                ending(version, request, new_id),
+                request,
+                &context.image,
+            )
+            .await
+        }
         Err(error) => Err(error),
     };
     respond(version, ended)
@@ -44,13 +64,25 @@ pub async fn handle<L: StateLog>(
 
 async fn end<L: StateLog>(
     shard: CoordinatorLookup<L>,
-    version: i16,
+    ending: Ending,
     request: &EndTxnRequest,
-    new_id: i64,
+    image: &MetadataImage,
 ) -> TransactionResponse {
-    let id = &request.transactional_id;
+    let (id, is_commit) = (&request.transactional_id, request.committed);
     check_id(id)?;
-    let ending = Ending {
+    let has_lost_records = |open: &Transaction| open.has_lost_records(ending.producer, image);
+    write(shard, |table, request, effects| {
+        if is_commit && table.get(id).is_some_and(has_lost_records) {
+            let refusal = Err(ResponseError::TransactionAbortable);
+            return effects.responses.push((request, refusal));
+        }
+        table.end(id, &ending, request, effects);
+    })
+    .await
+}
+
+fn ending(version: i16, request: &EndTxnRequest, new_id: i64) -> Ending {
+    Ending {
         producer: producer(request),
         result: TransactionResult::from(request.committed),
         protocol: match version {
@@ -58,11 +90,7 @@ async fn end<L: StateLog>(
             _ => ProtocolVersion::Classic,
         },
         new_id,
-    };
-    write(shard, |table, request, effects| {
-        table.end(id, &ending, request, effects);
-    })
-    .await
+    }
 }
 
 fn producer(request: &EndTxnRequest) -> Producer {
@@ -79,6 +107,10 @@ fn respond(version: i16, ended: TransactionResponse) -> EndTxnResponse {
             .with_producer_id(ProducerId(next.id))
             .with_producer_epoch(next.epoch),
         Ok(_) => response,
+        // Older clients abort after this error, and go on with a new epoch (KIP-360).
+        Err(ResponseError::TransactionAbortable) if version < ABORTABLE => {
+            response.with_error_code(ResponseError::UnknownProducerId.code())
+        }
         Err(error) if version < FENCED => response.with_error_code(without_fenced(error).code()),
         Err(error) => response.with_error_code(error.code()),
     }

@@ -29,8 +29,8 @@ impl TransactionCoordinators {
                 add_partitions::handle(self, version, it).await.into()
             }
             RequestKind::EndTxn(it) => {
-                let new_id = end::new_id(&self.hosted.cluster, version, &it).await;
-                end::handle(shard(&it.transactional_id), version, &it, new_id)
+                let context = end::EndContext::of(&self.hosted.cluster, version, &it).await;
+                end::handle(shard(&it.transactional_id), version, &it, context)
                     .await
                     .into()
             }

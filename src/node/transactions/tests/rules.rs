@@ -383,3 +383,21 @@ fn a_new_coordinator_writes_the_missing_markers() {
     bench.reload();
     assert!(bench.finish().is_empty());
 }
+
+#[test]
+fn a_coordinator_that_has_lost_later_records_ends_a_commit_and_forgets_the_id() {
+    let mut bench = Bench::new();
+    let producer = bench.session();
+    bench.add(producer, 3).unwrap();
+    bench.end(producer, Commit).unwrap();
+    bench.reload();
+    bench.table.distrust_before(bench.log.len() as i64);
+    let marker = bench.finish()[0].marker;
+    assert_eq!(marker.result, Commit);
+    assert_eq!(
+        marker.coordinator_epoch,
+        crate::protocol::records::Marker::RESTORED
+    );
+    assert_eq!(bench.state(), None);
+    assert_ne!(bench.session().id, producer.id);
+}

@@ -1,5 +1,7 @@
 //! The rules of a fetch as pure functions: size limits, when to respond, and errors.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
@@ -49,7 +51,11 @@ impl FetchPartitionData {
         log_start: impl FnOnce() -> i64,
     ) -> PartitionResult {
         let end = last_end(&self.records);
-        self.aborted = Some(end.map(aborted_below).unwrap_or_default());
+        let aborted = end.map(aborted_below).unwrap_or_default();
+        if let Some(length) = length_to_lost_marker(&self.records, &aborted) {
+            self.records.truncate(length);
+        }
+        self.aborted = Some(aborted);
         if log_start() > from {
             return Err(ResponseError::OffsetOutOfRange);
         }
@@ -66,14 +72,35 @@ impl FetchPartitionData {
     }
 }
 
-/// The offset after the last batch.
-fn last_end(mut records: &[u8]) -> Option<i64> {
-    let mut end = None;
-    while let Ok(header) = BatchHeader::parse(records) {
-        end = Some(header.last_offset() + 1);
+fn headers(mut records: &[u8]) -> impl Iterator<Item = BatchHeader> {
+    std::iter::from_fn(move || {
+        let header = BatchHeader::parse(records).ok()?;
         records = records.get(header.size()..).unwrap_or_default();
+        Some(header)
+    })
+}
+
+/// The offset after the last batch.
+fn last_end(records: &[u8]) -> Option<i64> {
+    Some(headers(records).last()?.last_offset() + 1)
+}
+
+/// The bytes of `records` up to the end of the empty batch that replaces an abort marker, if a damaged block
+/// held one. The response has to end there: a consumer skips a producer's records until it sees the marker,
+/// or until the next response.
+fn length_to_lost_marker(records: &[u8], aborted: &[AbortedTransaction]) -> Option<usize> {
+    let mut markers: BTreeSet<i64> = aborted.iter().map(|one| one.last_offset).collect();
+    let mut length = 0;
+    for header in headers(records) {
+        length += header.size();
+        if header.is_control() {
+            markers.remove(&header.base_offset);
+        }
+        if *markers.first()? <= header.last_offset() {
+            return Some(length);
+        }
     }
-    end
+    None
 }
 
 pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {

@@ -271,3 +271,28 @@ fn nobody_waits_for_ever() {
     assert_eq!(wait(500), Duration::from_millis(500));
     assert_eq!(wait(i32::MAX), defaults::CONNECTION_IDLE);
 }
+
+#[test]
+fn a_response_ends_where_an_abort_marker_was_lost() {
+    use crate::node::partition::AbortedTransaction;
+    use crate::protocol::records::{BatchBuilder, patch};
+
+    let batch_at = |offset, mut builder: BatchBuilder| {
+        builder.push(0, None, None, &[]);
+        let mut batch = builder.build().to_vec();
+        patch(&mut batch, offset, 0);
+        batch
+    };
+    let plain = |offset| batch_at(offset, BatchBuilder::new());
+    let marker = batch_at(1, BatchBuilder::new().control());
+    let batches = [plain(0), marker, plain(5), plain(6)];
+    for (marker_offset, kept) in [(1, 4), (3, 3), (5, 3), (8, 4)] {
+        let aborted = AbortedTransaction {
+            producer_id: 7,
+            first_offset: 0,
+            last_offset: marker_offset,
+        };
+        let data = found(batches.concat().into(), 9).committed(0, |_| vec![aborted], || 0);
+        assert_eq!(data.unwrap().records, batches[..kept].concat());
+    }
+}

@@ -282,3 +282,26 @@ fn a_later_coordinator_that_has_lost_entries_can_end_a_transaction() {
         assert_eq!(table.first_unstable(), None);
     }
 }
+
+#[test]
+fn a_restored_marker_only_counts_where_its_outcome_is_missing() {
+    let mut table = opened();
+    let first = Marker {
+        outcome: Some(5),
+        ..marker(TransactionResult::Commit)
+    };
+    table.end_transaction(&first, 11);
+    append(&mut table, PRODUCER, 12);
+    let restored = |outcome| Marker {
+        coordinator_epoch: Marker::RESTORED,
+        outcome,
+        ..first
+    };
+    let check = |outcome| table.check_marker(&restored(outcome));
+    assert_eq!(check(Some(5)), Ok(SequenceCheck::Duplicate(11)));
+    assert_eq!(check(Some(8)), Ok(SequenceCheck::Fresh));
+    assert_eq!(
+        check(None),
+        Err(ResponseError::TransactionCoordinatorFenced)
+    );
+}

@@ -167,6 +167,10 @@ fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
         DirectoryError::NotOurs(_) => {
             vec!["choose a directory that is empty or does not exist".into()]
         }
+        DirectoryError::ForeignCommands(_) => vec![
+            "start the cluster as the user who created it".into(),
+            format!("or delete it: {wipe}"),
+        ],
         DirectoryError::Elsewhere(path) => vec![
             format!("leave out --data-dir, or set it to {}", path.display()),
             format!("or delete the cluster in that directory: {wipe}"),

@@ -50,7 +50,7 @@ impl Retry {
     }
 
     /// Records the failure of an attempt, or ends the retry if there is none.
-    pub fn follow(&mut self, what: &'static str, failure: Option<(GroupId, impl Display)>) {
+    pub fn record_attempt(&mut self, what: &'static str, failure: Option<(GroupId, impl Display)>) {
         match failure {
             Some((group, why)) => self.record_failure(what, group, why),
             None => self.end(),

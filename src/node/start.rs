@@ -312,7 +312,7 @@ async fn connect(
             peers: links.peers(),
             ticks: ticks.subscribe(),
             images: metadata.image.subscribe(),
-            has_metadata: watch::Sender::new(false),
+            is_metadata_current: watch::Sender::new(false),
             settings: Arc::new(spec.settings.clone()),
             compaction: CompactionThread::start(),
         },
@@ -384,10 +384,10 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
     let (storage, damage) =
         Storage::open(&spec.data_dir, options).map_err(|error| FatalError::storage(&error))?;
     for DamagedLog { group, what, kept } in &damage {
-        tracing::error!(%group, what, ?kept, "a part of a damaged log was dropped");
+        tracing::error!(%group, what, ?kept, "a log is damaged");
         let text = match kept {
             KeptRecords::All => {
-                format!("a file of {group} is damaged; another one has its records")
+                format!("a file of {group} is damaged; no record is lost")
             }
             KeptRecords::Before(offset) => {
                 format!(

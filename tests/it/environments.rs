@@ -43,6 +43,26 @@ fn without_a_home_no_cluster_is_stored_where_others_can_write() {
 }
 
 #[test]
+fn a_stored_command_that_others_may_have_changed_is_not_run() {
+    let user = User::new();
+    let command = "name = 'idle'\ncommand = ['sh', '-c', 'exec sleep 60', '{id}', '{kafka}']";
+    let engine = user.file("idle.toml", command);
+    let up = ["up", "-d", "--nodes", "1", "--wait", "none"];
+    for words in [&[&up[..], &["--engine", &engine]].concat(), &up[..]] {
+        user.ok(words);
+        user.ok(&["down"]);
+    }
+    for file in std::fs::read_dir(user.cluster()).unwrap() {
+        std::fs::set_permissions(file.unwrap().path(), PermissionsExt::from_mode(0o777)).unwrap();
+    }
+    let said = talk(&user.run(&up));
+    assert!(
+        said.contains("another user owns it or may change it"),
+        "{said}"
+    );
+}
+
+#[test]
 fn a_directory_that_cannot_be_written_is_named() {
     let user = User::new();
     for variable in ["TMPDIR", "XDG_DATA_HOME"] {

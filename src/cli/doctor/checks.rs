@@ -158,7 +158,7 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
     let fix = format!("{start} starts replicas that are down; {logs} shows errors");
     let leaderless = status.leaderless_partitions.iter().map(|partition| {
         let fix = format!(
-            "{fix}; {} shows what lost disks have cost",
+            "{fix}; {} lists the records that were lost with a disk",
             command(cluster, "repair")
         );
         let text = format!("cluster {cluster} has no leader for {partition}");

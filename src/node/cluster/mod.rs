@@ -100,7 +100,7 @@ pub struct Cluster {
     /// The index of the metadata for which this node last added or deleted a moved replica. With older
     /// metadata it would start a former member on a log that lacks what this member has acknowledged.
     pub last_move: StoredIndex,
-    /// The members that joined up to this index have no log of an earlier member in their place.
+    /// Up to this metadata index, this node has deleted the old log of every replica that returned to it.
     pub last_added: StoredIndex,
     pub partitions: Arc<RwLock<HashMap<GroupId, Arc<Partition>>>>,
     /// The producer ids that this node may still assign.

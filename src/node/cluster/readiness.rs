@@ -75,7 +75,7 @@ pub async fn run_readiness(
         last_report.update(&cluster);
         if !caught_up && cluster.waits_for().is_none() {
             caught_up = cluster.read_barrier().await.is_ok();
-            cluster.context.has_metadata.send_replace(caught_up);
+            cluster.context.is_metadata_current.send_replace(caught_up);
             last_report.update(&cluster);
         }
         let now = match cluster.waits_for() {

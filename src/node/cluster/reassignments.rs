@@ -114,11 +114,11 @@ fn next_step(partition: &PartitionImage, members: &Members, me: NodeId) -> Step 
     }
 }
 
-/// The nodes that must have caught up before the voters change or the move ends: those of the target.
-/// The error is one of them that is down.
+/// The target's nodes, which must catch up before the voters change or the move ends. Fails with a
+/// required node that is down.
 ///
 /// A cancellation deletes no original replica, and a move is often cancelled because a node is down. So it
-/// goes on without a minority of the original voters. No move waits for the extra voter, which the user has not
+/// goes on while a minority of the original voters is down. No move waits for the extra voter, which the user has not
 /// named: on three nodes, it is the node whose replica is being replaced.
 fn required_nodes(
     partition: &PartitionImage,
@@ -241,7 +241,7 @@ impl Cluster {
                 .map_err(|down| format!("{down} is down"))?;
             // Nodes that are not learners yet get no entries.
             required.retain(|node| members.contains(partition.member(*node)));
-            if !group.catch_up(&required).await {
+            if !group.wait_until_caught_up(&required).await {
                 return Err(String::from("a replica has not caught up"));
             }
         }

@@ -107,6 +107,7 @@ pub async fn run_recovery(cluster: Cluster) {
         accepted_at: None,
         since: HashMap::new(),
         without_candidate: HashMap::new(),
+        recorded: HashMap::new(),
         retry: Retry::default(),
     };
     loop {
@@ -134,6 +135,8 @@ struct Recoverer {
     /// The partitions that have no leader and in which this node cannot be elected, with the time from which
     /// it asks whether another member can.
     without_candidate: HashMap<GroupId, Instant>,
+    /// The offset of each loss that is in the metadata, while its replica has not recovered.
+    recorded: HashMap<GroupId, i64>,
     retry: Retry,
 }
 
@@ -186,7 +189,7 @@ impl Recoverer {
                 }
             }
         }
-        self.retry.follow("recover the replica", failure);
+        self.retry.record_attempt("recover the replica", failure);
         self.set_stuck(stuck);
         self.initialise_metadata(peers).await;
         let needs_reports = |group: &Arc<RaftGroup>| group.recovery().needs_reports();
@@ -275,7 +278,7 @@ impl Recoverer {
 
     /// Lets a replica take part in its group again. The group goes on at the offset `log_end`.
     async fn recover(
-        &self,
+        &mut self,
         group: &Arc<RaftGroup>,
         conclusion: RecoveryTarget,
         log_end: i64,
@@ -293,6 +296,7 @@ impl Recoverer {
             }
         }
         group.recover(term, conclusion.end).await?;
+        self.recorded.remove(&id);
         if let Some(end) = conclusion.end {
             let (last, kept) = (group.log().state().last, group.log().log_end());
             tracing::info!(group = %id, ?end, ?last, kept, "the replica has recovered");

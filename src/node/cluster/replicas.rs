@@ -20,13 +20,17 @@ pub async fn reconcile_replicas(cluster: Cluster) {
     let mut image = cluster.watch_image();
     let mut ticks = cluster.context.ticks.clone();
     let (mut seen, mut retry) = (HashSet::new(), Retry::default());
+    let mut removal = Retry::default();
     loop {
         let now = Arc::clone(&image.borrow_and_update());
         let complete = if cluster.may_act_on(&now).await {
             let complete = cluster.host_all(&now, &mut retry).await;
             cluster.forget_deleted(&now, &mut seen);
             cluster.remove_deleted_logs(&now);
-            complete & cluster.remove_moved_logs(&now).await
+            let failure = cluster.remove_moved_logs(&now).await.err();
+            let are_removed = failure.is_none();
+            removal.record_attempt("remove the old log", failure);
+            complete && are_removed
         } else {
             retry.record_failure(
                 "get the newest entries",
@@ -77,7 +81,7 @@ impl Cluster {
             }
         }
         complete &= failure.is_none();
-        retry.follow("start the replica", failure);
+        retry.record_attempt("start the replica", failure);
         complete
     }
 
@@ -148,27 +152,24 @@ impl Cluster {
         self.context.leaders.retain(exists);
     }
 
-    /// Removes the logs of replicas that have moved to other nodes. Returns `false` if some are
-    /// left.
+    /// Removes the logs of replicas that have moved to other nodes. The error names one that is left.
     ///
     /// After a start, the metadata may be older than such a log. So a majority has to confirm it first.
-    async fn remove_moved_logs(&self, image: &MetadataImage) -> bool {
+    async fn remove_moved_logs(&self, image: &MetadataImage) -> Result<(), (GroupId, io::Error)> {
         let (wanted, mut moved) = (wanted(image, self.spec.node), self.storage.group_ids());
         moved.retain(|id| !wanted.contains_key(id) && image.topic_by_id(id.topic).is_some());
-        if moved.is_empty() {
-            return true;
-        }
+        let Some(&first) = moved.first() else {
+            return Ok(());
+        };
         if !self.is_newest(image).await {
-            return false;
+            return Err((first, io::Error::other("no majority confirms the metadata")));
         }
-        if let Err(error) = self.last_move.set(image.applied).await {
-            tracing::error!(%error, "cannot remove the replicas that have moved");
-            return false;
-        }
-        for id in moved {
-            self.remove_log(id);
-        }
-        true
+        let stored = self.last_move.set(image.applied).await;
+        stored.map_err(|error| (first, error))?;
+        moved.into_iter().try_for_each(|id| {
+            let removed = self.storage.remove_group(id);
+            removed.map_err(|error| (id, io::Error::other(error)))
+        })
     }
 
     /// Removes the logs of deleted topics that are left because the node was killed before it

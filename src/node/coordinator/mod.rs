@@ -75,7 +75,7 @@ pub trait StateMachine: Send + 'static {
     fn end_transaction(&mut self, _producer: i64, _result: TransactionResult) {}
 
     /// Called before loading ends. The log has lost records that followed those before `offset`.
-    fn distrust_before(&mut self, _offset: i64) {}
+    fn forget_before(&mut self, _offset: i64) {}
 
     /// Ends loading. This node coordinates in the leader epoch `epoch`.
     fn loaded(&mut self, epoch: i32, now: EventTime);

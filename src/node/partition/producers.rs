@@ -293,7 +293,7 @@ impl ProducerTable {
         self.transactions.encode(out);
     }
 
-    /// Appends what [`Self::encode`] lacks. Older versions did not write it; their producers are idle from
+    /// Appends each producer's `idle_since`. Older versions did not write it; their producers are idle from
     /// the next clock entry on.
     pub fn encode_idle_times(&self, out: &mut BytesMut) {
         for producer in self.by_id.values() {

@@ -36,7 +36,7 @@ pub struct NodeContext {
     pub images: watch::Receiver<Arc<MetadataImage>>,
     /// Whether `images` has all that was committed before this node started. Until then it may lack a loss
     /// of records, so replicas take no appends and coordinators do not load.
-    pub has_metadata: watch::Sender<bool>,
+    pub is_metadata_current: watch::Sender<bool>,
     pub settings: Arc<Settings>,
     pub compaction: CompactionThread,
 }
@@ -103,7 +103,7 @@ impl Replica {
         let mut status = self.group.watch_status();
         let mut peers = self.context.peers.clone();
         let mut ticks = self.context.ticks.clone();
-        let mut has_metadata = self.context.has_metadata.subscribe();
+        let mut is_metadata_current = self.context.is_metadata_current.subscribe();
         let mut noop_term = self.noop_term.clone();
         let mut progress = self.group.watch_progress();
         let mut append_permission = None;
@@ -123,7 +123,7 @@ impl Replica {
                 changed = status.changed() => changed.is_ok(),
                 changed = noop_term.changed() => changed.is_ok(),
                 changed = peers.changed() => changed.is_ok(),
-                changed = has_metadata.changed() => changed.is_ok(),
+                changed = is_metadata_current.changed() => changed.is_ok(),
                 changed = ticks.changed() => { self.tick(*ticks.borrow()); changed.is_ok() }
                 alive = progress.changed(), if catching_up => alive,
             };
@@ -173,7 +173,9 @@ impl Replica {
     /// Permits appends while this replica leads and reaches a majority.
     fn append_permission(&self) -> Option<AppendPermission> {
         let term = self.serving_term()?;
-        if !*self.context.has_metadata.borrow() || planted_bugs::is_late(self.group.id(), term) {
+        if !*self.context.is_metadata_current.borrow()
+            || planted_bugs::is_late(self.group.id(), term)
+        {
             return None;
         }
         let voters = self.group.voters();

@@ -93,7 +93,7 @@ impl SingleReplica {
             peers: links.peers(),
             ticks: ticks.subscribe(),
             images: watch::Sender::default().subscribe(),
-            has_metadata: watch::Sender::new(true),
+            is_metadata_current: watch::Sender::new(true),
             settings: Arc::new(spec.settings),
             compaction: CompactionThread::start(),
         };

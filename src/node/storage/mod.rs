@@ -158,7 +158,7 @@ pub struct DamagedLog {
 /// What is left of a damaged log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeptRecords {
-    /// The log had the damaged records twice.
+    /// The damaged part had no records, or the log had them twice.
     All,
     /// The records before this offset.
     Before(i64),

@@ -62,8 +62,8 @@ impl GroupLog {
         visible.first_seen = ends.map(seen).collect();
     }
 
-    /// The log end, if the log has records and all are too old, or `retention_bytes` is 0. A purge would leave the last segment, because
-    /// it is not sealed.
+    /// The log end, if every record has expired or `retention_bytes` is 0. The leader then moves the log
+    /// start there, because a purge cannot remove the unsealed segment.
     pub fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
         let visible = self.inner.lock();
         let mut end = visible.log_start();

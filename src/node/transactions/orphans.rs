@@ -74,7 +74,7 @@ impl TransactionCoordinators {
                 .abort_without_marker()
                 .await
                 .and(self.abort_without_coordinator().await);
-            retry.follow("end the open transactions", result.err());
+            retry.record_attempt("end the open transactions", result.err());
         }
     }
 

@@ -53,7 +53,7 @@ pub struct TransactionTable {
     /// The leader epoch in which this node coordinates.
     epoch: i32,
     /// A state at a lower offset may be out of date, because the log has lost records.
-    trusted_from: i64,
+    valid_from: i64,
 }
 
 impl TransactionTable {
@@ -159,7 +159,7 @@ impl TransactionTable {
                 marker: Marker {
                     producer_id: stored.producer_id,
                     producer_epoch: stored.epoch,
-                    coordinator_epoch: if transaction.offset < self.trusted_from {
+                    coordinator_epoch: if transaction.offset < self.valid_from {
                         Marker::RESTORED
                     } else {
                         self.epoch
@@ -183,7 +183,7 @@ impl TransactionTable {
     pub fn complete(&mut self, ended: &PendingMarkers, request: RequestId, effects: &mut Effects) {
         if let Some(outdated) = self.by_id.get(&ended.id)
             && ended.marker.outcome == Some(outdated.offset)
-            && outdated.offset < self.trusted_from
+            && outdated.offset < self.valid_from
         {
             effects.responses.push((request, Ok(outdated.producer())));
             self.by_id.remove(&ended.id);
@@ -276,8 +276,8 @@ impl StateMachine for TransactionTable {
 
     /// Forgets the ids, as if they had expired: with an old state, the coordinator would give out an epoch
     /// twice. A transaction with an outcome is forgotten after its markers are written.
-    fn distrust_before(&mut self, offset: i64) {
-        self.trusted_from = offset;
+    fn forget_before(&mut self, offset: i64) {
+        self.valid_from = offset;
         let is_forgotten = |_: &String, transaction: &mut Transaction| {
             transaction.offset < offset && !transaction.is_ending()
         };

@@ -2,12 +2,12 @@
 //!
 //! A round has kills, pauses, one-way cuts and slow links. At its start one node may lose its disk
 //! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile transactions and a
-//! group run, [`Operator`]s have records removed, and replicas move to other nodes, also those of the
-//! internal topics. They are back before the next round.
+//! group run, [`Operator`]s trigger compaction, retention and deletions, and replicas move to other
+//! nodes, also those of the internal topics. They are back before the next round.
 //!
-//! Within a round only safety is checked, because too few complete nodes may be left to make progress. After each round
-//! all replicas must become complete, and writes must be acked, before the next round may damage
-//! another disk.
+//! Within a round only safety is checked, because too few complete nodes may be left to make progress.
+//! After each round all replicas must become complete, and writes must be acked, before the next round
+//! may damage another disk.
 
 mod moves;
 
@@ -38,10 +38,8 @@ const MOVING: &str = "replicas move: the node of a read_committed consumer may h
     and a transaction waits for each of its partitions and coordinators in turn";
 
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    run.moves_replicas = true;
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
-    let invoices = run.topic("invoices", 2, &[]).await?;
-    run.moves_replicas = false;
+    let orders = run.movable_topic("orders", PARTITIONS).await?;
+    let invoices = run.movable_topic("invoices", 2).await?;
     let payments = run.topic("payments", 1, &[]).await?;
     start_load(run, &orders, &payments, &invoices).await?;
     let mut short_lived = run.topic("short-lived", 1, &[]).await?;
@@ -55,11 +53,12 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     let original = movable(run, [&orders, &invoices], &operators).await?;
     let transactional = transactional_clients(&payments, &invoices);
+    let mut has_moved = false;
     while run.now().since(began) < run.plan.lasting {
         let round = ChaosRound::draw(&mut rng, &nodes);
         let moves = moves::draw(&mut rng, &nodes, &original, round.copies_from);
         let moving = run.except_gaps(MOVING).only(&transactional);
-        run_round(run, &round, &moves, &mut operators).await?;
+        has_moved |= run_round(run, &round, &moves, &mut operators).await?;
         run.move_replicas(nodes[0], &original.concat()).await?;
         run.all_complete().await?;
         drop(moving);
@@ -71,6 +70,12 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         run.acks("load between two rounds").await?;
     }
 
+    if !has_moved {
+        run.not_observed(
+            "replicas move during faults",
+            String::from("no broker listed a move"),
+        );
+    }
     try_join_all(
         operators
             .iter_mut()
@@ -137,12 +142,13 @@ async fn verify(run: &ScenarioRun, operators: &mut [Operator]) -> Result<(), Sce
     try_join_all(verified).await.map(drop)
 }
 
+/// Returns whether replicas have moved.
 async fn run_round(
     run: &mut ScenarioRun,
     round: &ChaosRound,
     moves: &[Vec<TimedMove>],
     operators: &mut [Operator],
-) -> Result<(), ScenarioError> {
+) -> Result<bool, ScenarioError> {
     run.phase(Phase::During, false);
     let overlapping = run.except_gaps(OVERLAPPING_FAULTS);
     // First, because the disk of a partition's only replica must not be lost.
@@ -150,13 +156,14 @@ async fn run_round(
         break_disk(run, node, act).await?;
     }
     let client = run.mover();
-    tokio::select! {
-        (injected, ()) = join(inject_and_revert(run, round), moves::request(&client, moves)) => injected?,
-        _never = join_all(operators.iter_mut().map(Operator::run)) => {}
-    }
+    let (injected, has_moved) = tokio::select! {
+        ended = join(inject_and_revert(run, round), moves::request(&client, moves)) => ended,
+        _never = join_all(operators.iter_mut().map(Operator::run)) => unreachable!("operators run until they are dropped"),
+    };
+    injected?;
     drop(overlapping);
     run.phase(Phase::During, true);
-    Ok(())
+    Ok(has_moved)
 }
 
 /// Runs a round until its last fault has ended.

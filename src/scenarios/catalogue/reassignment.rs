@@ -4,7 +4,10 @@
 
 use std::time::Duration;
 
-use super::load_orders;
+use kafka_protocol::ResponseError;
+
+use super::PARTITIONS;
+use crate::client::ErrorCode;
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::Phase;
@@ -19,8 +22,9 @@ const DOWN_FOR: Duration = Duration::from_secs(1);
 const CANCELLATIONS: usize = 5;
 
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    run.moves_replicas = true;
-    let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
+    let orders = run.movable_topic("orders", PARTITIONS).await?;
+    run.load(&orders, LoadProfile::ReducedLoad).await?;
+    run.before().await?;
     let original = run.placements(&[&orders.name]).await?;
     let nodes = run.nodes();
 
@@ -98,7 +102,17 @@ async fn cancel_after_the_voters_have_left(
                 .ok_or_else(|| format!("the voters are {voters:?}"))
         })
         .await?;
-        if mover.cancel(node, &original[0]).await.is_ok() {
+        let has_ended = ErrorCode(ResponseError::NoReassignmentInProgress.code());
+        let is_cancelled = until(
+            "the cancellation is answered",
+            run.limit(),
+            async || match mover.cancel(node, &original[0]).await {
+                Ok(()) => Ok(true),
+                Err(error) if error.code() == Some(has_ended) => Ok(false),
+                Err(error) => Err(error.to_string()),
+            },
+        );
+        if is_cancelled.await? {
             return run.expect_in_time(run.moves_end(node, original).await);
         }
         run.move_replicas(node, original).await?;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::conditions::node_status;
 use super::scenario_run::ScenarioRun;
+use crate::client::CallError;
 use crate::client::admin::{Admin, ClusterView};
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until};
@@ -57,12 +58,12 @@ pub struct Mover {
 
 impl Mover {
     /// Asks a broker to move a partition. Returns when the target is stored.
-    pub async fn start(&self, broker: NodeId, target: &Placement) -> Result<(), String> {
+    pub async fn start(&self, broker: NodeId, target: &Placement) -> Result<(), CallError> {
         self.reassign(broker, target, Some(&target.replicas)).await
     }
 
-    /// Fails if the move has ended.
-    pub async fn cancel(&self, broker: NodeId, partition: &Placement) -> Result<(), String> {
+    /// Fails with NO_REASSIGNMENT_IN_PROGRESS if the move has ended.
+    pub async fn cancel(&self, broker: NodeId, partition: &Placement) -> Result<(), CallError> {
         self.reassign(broker, partition, None).await
     }
 
@@ -71,38 +72,36 @@ impl Mover {
         broker: NodeId,
         partition: &Placement,
         replicas: Option<&[NodeId]>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         let admin = self.connect(broker).await?;
-        let sent = admin
+        admin
             .reassign(&partition.topic, partition.partition, replicas)
-            .await;
-        sent.map_err(|error| error.to_string())
+            .await
     }
 
-    /// Waits until a broker no longer lists the move of a partition, for at most `within`. Then records the move
-    /// as an operation.
-    pub async fn watch(&self, broker: NodeId, partition: &Placement, within: Duration) {
-        let (began, name) = (
-            self.recorder.now(),
-            format!("{}/{}", partition.topic, partition.partition),
-        );
+    /// Waits until a broker no longer lists the move of a partition, for at most `within`. If the broker has
+    /// listed the move, records it as an operation and returns `true`.
+    pub async fn watch(&self, broker: NodeId, partition: &Placement, within: Duration) -> bool {
+        let name = format!("{}/{}", partition.topic, partition.partition);
+        let (began, mut was_listed) = (self.recorder.now(), false);
         let ended = async {
-            let (admin, mut polls) = (
-                self.connect(broker).await.ok()?,
-                tokio::time::interval(POLL_EVERY),
-            );
+            let admin = self.connect(broker).await.ok()?;
+            let mut polls = tokio::time::interval(POLL_EVERY);
             while admin.reassignments().await.ok()?.contains(&name) {
+                was_listed = true;
                 polls.tick().await;
             }
             Some(())
         };
         drop(tokio::time::timeout(within, ended).await);
-        self.recorder.record_operation(began);
+        if was_listed {
+            self.recorder.record_operation(began);
+        }
+        was_listed
     }
 
-    async fn connect(&self, broker: NodeId) -> Result<Admin, String> {
-        let admin = Admin::connect(self.brokers[&broker], self.timeout).await;
-        admin.map_err(|error| error.to_string())
+    async fn connect(&self, broker: NodeId) -> Result<Admin, CallError> {
+        Ok(Admin::connect(self.brokers[&broker], self.timeout).await?)
     }
 }
 
@@ -157,7 +156,10 @@ impl ScenarioRun {
         let mover = self.mover();
         let starts = targets.iter().map(|target| {
             until("a move begins", self.limit(), async || {
-                mover.start(broker, target).await
+                mover
+                    .start(broker, target)
+                    .await
+                    .map_err(|error| error.to_string())
             })
         });
         futures::future::try_join_all(starts).await.map(drop)
@@ -171,7 +173,8 @@ impl ScenarioRun {
     ) -> Result<(), ScenarioError> {
         self.step("waiting until the replicas have moved");
         until("the replicas have moved", self.limit(), async || {
-            let admin = self.mover().connect(broker).await?;
+            let admin = self.mover().connect(broker).await;
+            let admin = admin.map_err(|error| error.to_string())?;
             let moving = admin
                 .reassignments()
                 .await

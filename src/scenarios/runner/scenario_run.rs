@@ -50,8 +50,6 @@ pub struct ScenarioRun {
     pub blocked: Option<ActiveException>,
     /// Tasks that record the delays of this machine.
     delays: JoinSet<()>,
-    /// Whether the replicas of the topics that are created from now on will move.
-    pub moves_replicas: bool,
 }
 
 impl ScenarioRun {
@@ -87,7 +85,6 @@ impl ScenarioRun {
             workloads: Vec::new(),
             loaded: Vec::new(),
             blocked: None,
-            moves_replicas: false,
         }
     }
 

@@ -10,6 +10,13 @@ use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::{Event, Topic, TopicDeleted};
 use crate::scenarios::workload::LoadTopic;
 
+/// What a scenario does with the replicas of a topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replicas {
+    Stay,
+    Move,
+}
+
 impl ScenarioRun {
     /// Creates a topic and waits until every node reports its leaders and all replicas are in sync.
     pub async fn topic(
@@ -20,6 +27,26 @@ impl ScenarioRun {
     ) -> Result<LoadTopic, ScenarioError> {
         self.step("creating a topic");
         let name = self.create(suffix, partitions, configs).await?;
+        self.record_topic(name, partitions, Replicas::Stay).await
+    }
+
+    /// Like [`Self::topic`], for a topic whose replicas the scenario moves.
+    pub async fn movable_topic(
+        &mut self,
+        suffix: &str,
+        partitions: u32,
+    ) -> Result<LoadTopic, ScenarioError> {
+        self.step("creating a topic");
+        let name = self.create(suffix, partitions, &[]).await?;
+        self.record_topic(name, partitions, Replicas::Move).await
+    }
+
+    async fn record_topic(
+        &mut self,
+        name: String,
+        partitions: u32,
+        plan: Replicas,
+    ) -> Result<LoadTopic, ScenarioError> {
         let view = self.in_sync(&name, partitions).await?;
         let seen = view.topic(&name).expect("it was just seen to be in sync");
         let replicas = seen.partitions.iter();
@@ -27,7 +54,7 @@ impl ScenarioRun {
             at: self.now(),
             name: name.clone(),
             partitions: replicas.map(|it| it.replicas.clone()).collect(),
-            moves: self.moves_replicas,
+            moves: plan == Replicas::Move,
         }));
         let topic = LoadTopic {
             number: self.topics.len() as u32,

@@ -24,7 +24,7 @@ use std::ffi::OsString;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::model::{ClusterSpec, NodeId, SealError, seal, unseal};
@@ -62,6 +62,9 @@ pub enum DirectoryError {
     /// The directory contains files that chronik-dev did not create.
     #[error("{} is not empty and was not created by chronik-dev", .0.display())]
     NotOurs(PathBuf),
+    /// The spec has the commands of an engine, and another user may have written them.
+    #[error("{} names commands to run, but another user owns it or may change it", .0.display())]
+    ForeignCommands(PathBuf),
     /// A cluster of this name exists in another directory.
     #[error("a cluster of this name already exists in {}", .0.display())]
     Elsewhere(PathBuf),
@@ -249,12 +252,17 @@ impl ClusterDir {
     }
 
     /// Like [`Self::load_spec`], but the caller must hold the lock. If only one copy of the spec is
-    /// corrupt, replaces it. If both are, renames the spec and returns an error.
+    /// corrupt, replaces it. If both are, renames the spec and returns an error. Also fails if the spec has
+    /// commands that this user has not stored.
     pub fn load_or_set_aside(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         match self.load_spec() {
             Err(DirectoryError::Damaged { path, source }) => Err(set_aside(path, source)),
             Ok(Some(spec)) => {
                 let (one, other) = (self.spec_file(), self.spec_copy());
+                let is_own = |path| own_spec(path).as_ref() == Some(&spec);
+                if !(spec.engine.is_own() || is_own(&one) || is_own(&other)) {
+                    return Err(DirectoryError::ForeignCommands(one));
+                }
                 if std::fs::read(one).ok() != std::fs::read(other).ok() {
                     self.save_spec(&spec)?;
                 }
@@ -327,6 +335,17 @@ fn io_error(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Direc
         path,
         source,
     }
+}
+
+/// The spec in a file that only this user can write. The open file is checked, because whoever controls a
+/// parent directory can replace it at any moment.
+fn own_spec(path: &Path) -> Option<ClusterSpec> {
+    let file = File::open(path).ok()?;
+    let found = file.metadata().ok()?;
+    let is_own = found.uid() == nix::unistd::geteuid().as_raw() && found.mode() & 0o022 == 0;
+    unseal(&io::read_to_string(file).ok()?)
+        .ok()
+        .filter(|_| is_own)
 }
 
 /// Renames a corrupt file to the first free `.bad` name.

@@ -18,7 +18,7 @@ pub struct ReplicaReport {
     pub recovery: RecoveryState,
     pub leads: bool,
     /// The voters that its log names, by configuration. `None` if the replica cannot campaign.
-    pub electors: Option<Vec<Vec<MemberId>>>,
+    pub configurations: Option<Vec<Vec<MemberId>>>,
 }
 
 impl ReplicaReport {
@@ -31,7 +31,7 @@ impl ReplicaReport {
             recovery: group.recovery(),
             member: group.member(),
             leads: group.status().leads,
-            electors: group.can_campaign().then(|| group.configurations()),
+            configurations: group.can_campaign().then(|| group.configurations()),
         }
     }
 
@@ -113,7 +113,7 @@ impl RecoveringReplica {
         let is_learner = |report: &ReplicaReport| {
             self.are_changing
                 && report.recovery == RecoveryState::Complete
-                && report.electors.is_none()
+                && report.configurations.is_none()
         };
         self.reports.values().all(is_learner)
     }
@@ -188,9 +188,9 @@ impl RecoveringReplica {
         };
         let has_majority =
             |voters: &Vec<MemberId>| voters.iter().filter(grants).count() > voters.len() / 2;
-        let electors = candidate.electors.as_ref();
+        let configurations = candidate.configurations.as_ref();
         candidate.leads
-            || electors.is_some_and(|configurations| configurations.iter().all(has_majority))
+            || configurations.is_some_and(|configurations| configurations.iter().all(has_majority))
     }
 }
 
@@ -206,7 +206,7 @@ mod tests {
             last: index.map(|index| LogPosition { term: 1, index }),
             recovery,
             leads: false,
-            electors: None,
+            configurations: None,
         }
     }
 
@@ -237,7 +237,7 @@ mod tests {
         assert_eq!(forces(&learner, &lost(9)), Some(6));
         let behind = report(1, Some(3), RecoveryState::Complete);
         let voter = ReplicaReport {
-            electors: Some(vec![vec![MemberId(1)]]),
+            configurations: Some(vec![vec![MemberId(1)]]),
             ..behind
         };
         for other in [lost(10), report(1, None, RecoveryState::Empty), voter] {
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn a_damaged_log_that_names_former_voters_forces_the_present_ones() {
         let naming = |voters: &[u64]| ReplicaReport {
-            electors: Some(vec![voters.iter().copied().map(MemberId).collect()]),
+            configurations: Some(vec![voters.iter().copied().map(MemberId).collect()]),
             ..report(1, Some(9), RecoveryState::Complete)
         };
         let other = report(4, None, RecoveryState::Complete);

@@ -104,7 +104,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             next,
             ..
         } = standby;
-        coordinator.distrust_before(self.log.loss().offset);
+        coordinator.forget_before(self.log.loss().offset);
         coordinator.loaded(epoch, now());
         let took = began.elapsed();
         tracing::info!(partition, epoch, ?took, "loaded {}", M::CONTENT);
@@ -140,7 +140,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             tokio::select! {
                 result = append_finished(&mut in_flight) => {
                     let failure = result.as_ref().err().map(|error| (self.log.group(), *error));
-                    retry.follow("store a record", failure);
+                    retry.record_attempt("store a record", failure);
                     let writes = in_flight.take().map(|batch| batch.writes);
                     next = self.end_batch(writes.unwrap_or_default(), result, next).await;
                 }

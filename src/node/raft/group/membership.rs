@@ -182,7 +182,7 @@ impl RaftGroup {
 
     /// Whether these nodes reach the current commit index within the timeout of a request. The commit
     /// index at the end of the wait would be out of reach for a slow link under load.
-    pub async fn catch_up(&self, nodes: &[NodeId]) -> bool {
+    pub async fn wait_until_caught_up(&self, nodes: &[NodeId]) -> bool {
         let (goal, mut progress) = (self.committed(), self.watch_progress());
         let have_all = || {
             let matched = self.matched();

@@ -110,7 +110,7 @@ impl PartitionIndex {
     /// Shows in `status` that indexing fails, or ends that with `None`.
     pub fn set_failure(&self, error: Option<&IndexError>) {
         let mut retry = self.retry.lock().expect("no holder panics");
-        retry.follow("index the records", error.map(|error| (self.group, error)));
+        retry.record_attempt("index the records", error.map(|error| (self.group, error)));
     }
 
     /// Marks the index splits as suspect, because a search could not read them. The next indexing

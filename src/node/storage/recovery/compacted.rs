@@ -158,7 +158,11 @@ impl Recovery {
             self.damage.push(DamagedLog {
                 group: id,
                 what,
-                kept: KeptRecords::AllBut(gaps),
+                kept: if gaps.is_empty() {
+                    KeptRecords::All
+                } else {
+                    KeptRecords::AllBut(gaps)
+                },
             });
         }
         *self.view_mut(id) = view;

@@ -391,7 +391,7 @@ fn a_coordinator_that_has_lost_later_records_ends_a_commit_and_forgets_the_id() 
     bench.add(producer, 3).unwrap();
     bench.end(producer, Commit).unwrap();
     bench.reload();
-    bench.table.distrust_before(bench.log.len() as i64);
+    bench.table.forget_before(bench.log.len() as i64);
     let marker = bench.finish()[0].marker;
     assert_eq!(marker.result, Commit);
     assert_eq!(

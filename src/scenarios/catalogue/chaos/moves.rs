@@ -85,9 +85,11 @@ fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: us
     }
 }
 
-/// Sends the requests. Any of them may fail: a fault may hit the broker, or a move may be over already.
-pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) {
+/// Sends the requests, and returns whether a broker has listed a move. Any of them may fail: a fault may hit the
+/// broker, or a move may be over already.
+pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
     let partitions = plan.iter().map(async |requests| {
+        let mut has_moved = false;
         for timed in requests {
             let sent = match timed.request {
                 MoveRequest::Start => mover.start(timed.broker, &timed.target).await,
@@ -95,10 +97,11 @@ pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) {
             };
             let next = tokio::time::sleep(timed.pause);
             if sent.is_ok() {
-                mover.watch(timed.broker, &timed.target, timed.pause).await;
+                has_moved |= mover.watch(timed.broker, &timed.target, timed.pause).await;
             }
             next.await;
         }
+        has_moved
     });
-    futures::future::join_all(partitions).await;
+    futures::future::join_all(partitions).await.contains(&true)
 }

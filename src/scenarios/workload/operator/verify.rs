@@ -48,8 +48,8 @@ impl Operator {
         }
         let what = format!("each replica of {} removes a record", self.topic);
         until(&what, limit, async || {
-            let removed = self.compare(limit).await.map_err(|late| late.to_string())?;
-            if removed {
+            let all_have_removed = self.compare(limit).await.map_err(|late| late.to_string())?;
+            if all_have_removed {
                 return Ok(());
             }
             for _ in 0..KEYS {
@@ -120,7 +120,8 @@ impl Operator {
         })
     }
 
-    /// Reads a replica from the leader's log start up to the last ack. Fails if it has not applied all acked changes yet.
+    /// Reads a replica from the leader's log start up to the last ack. Fails if it has not
+    /// applied all acked changes yet.
     async fn read(&self, node: NodeId, partition: u32) -> RequestResult<ReplicaLog> {
         let acked = &self.partitions[partition as usize];
         let (addr, timeout) = (self.context.brokers[&node], self.timeout());

@@ -107,7 +107,7 @@ impl<const N: usize> Recovery<N> {
             last: position(end),
             recovery,
             leads: false,
-            electors: None,
+            configurations: None,
         };
         let reports = voters
             .iter()

@@ -1,0 +1,162 @@
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::node::metadata::Reassignment;
+
+fn topic(name: &str, partitions: usize) -> TopicImage {
+    let replicas = vec![NodeId(1), NodeId(2)];
+    let partition = PartitionImage {
+        extra_voter: None,
+        replicas,
+        initialiser: NodeId(1),
+        added_at: 0,
+        loss: RecordLoss::default(),
+        reassignment: Reassignment::default(),
+    };
+    TopicImage {
+        name: name.to_owned(),
+        id: TopicId::random(),
+        partitions: vec![partition; partitions],
+        created_at: 0,
+        next_producer_id: 0,
+        configs: [].into(),
+    }
+}
+
+fn create_topic(image: &mut MetadataImage, topic: TopicImage) -> Outcome {
+    Command::CreateTopic {
+        topic,
+        max_partitions: 4,
+    }
+    .apply(image, 7)
+}
+
+#[test]
+fn a_name_is_given_once_and_free_after_deletion() {
+    let mut image = MetadataImage::default();
+    let orders = topic("orders", 2);
+    assert_eq!(create_topic(&mut image, orders.clone()), Outcome::Done);
+    assert_eq!(
+        create_topic(&mut image, topic("orders", 1)),
+        Outcome::TopicExists
+    );
+    let delete = Command::DeleteTopic { id: orders.id };
+    assert_eq!(delete.clone().apply(&mut image, 7), Outcome::Done);
+    assert_eq!(delete.apply(&mut image, 7), Outcome::NoSuchTopic);
+    assert_eq!(create_topic(&mut image, topic("orders", 1)), Outcome::Done);
+}
+
+#[test]
+fn a_topic_knows_which_producers_are_younger() {
+    let mut image = MetadataImage::default();
+    Command::AllocateProducerIds.apply(&mut image, 7);
+    assert_eq!(create_topic(&mut image, topic("orders", 1)), Outcome::Done);
+    let boundary = image.topics["orders"].next_producer_id;
+    assert_eq!(boundary, PRODUCER_ID_BLOCK);
+}
+
+/// Adds partitions so that a topic that had `first` ones gets `count`.
+fn grow(image: &mut MetadataImage, id: TopicId, (first, count): (usize, usize)) -> Outcome {
+    let command = Command::CreatePartitions {
+        topic: id,
+        first,
+        partitions: topic("", count - first).partitions,
+        max_partitions: 6,
+    };
+    command.apply(image, 9)
+}
+
+#[test]
+fn a_topic_grows_to_the_largest_number_that_was_requested() {
+    let mut image = MetadataImage::default();
+    let orders = topic("orders", 2);
+    let id = orders.id;
+    create_topic(&mut image, orders);
+    assert_eq!(grow(&mut image, id, (2, 3)), Outcome::Done);
+    assert_eq!(grow(&mut image, id, (2, 5)), Outcome::Done);
+    let exist = Outcome::PartitionsExist { have: 5 };
+    assert_eq!(grow(&mut image, id, (2, 4)), exist);
+    let too_many = Outcome::TooManyPartitions { have: 5, max: 6 };
+    assert_eq!(grow(&mut image, id, (5, 7)), too_many);
+    let unknown = grow(&mut image, TopicId::random(), (0, 1));
+    assert_eq!(unknown, Outcome::NoSuchTopic);
+    let topic = &image.topics["orders"];
+    assert_eq!(topic.partitions.len(), 5);
+    let created_at = [0, 1, 2, 4].map(|index| topic.partition_created_at(index));
+    assert_eq!(created_at, [7, 7, 9, 9]);
+}
+
+#[test]
+fn configs_are_altered_in_the_current_image() {
+    let mut image = MetadataImage::default();
+    let orders = topic("orders", 1);
+    let id = orders.id;
+    create_topic(&mut image, orders);
+    let configs = BTreeMap::from([("retention.ms".to_owned(), "5".to_owned())]);
+    let alter = |topic| Command::AlterConfigs {
+        topic,
+        change: ConfigChange::Replace(configs.clone()),
+    };
+    let altered = alter(id).apply(&mut image, 9);
+    assert_eq!(altered, Outcome::ConfigsAltered { index: 9 });
+    assert_eq!(image.topics["orders"].configs, configs);
+    let unknown = alter(TopicId::random()).apply(&mut image, 9);
+    assert_eq!(unknown, Outcome::NoSuchTopic);
+}
+
+#[test]
+fn the_partition_limit_counts_all_topics() {
+    let mut image = MetadataImage::default();
+    assert_eq!(create_topic(&mut image, topic("a", 3)), Outcome::Done);
+    let refused = create_topic(&mut image, topic("b", 2));
+    assert_eq!(refused, Outcome::TooManyPartitions { have: 3, max: 4 });
+}
+
+#[test]
+fn producer_id_blocks_never_overlap() {
+    let mut image = MetadataImage::default();
+    let first = Command::AllocateProducerIds.apply(&mut image, 7);
+    let second = Command::AllocateProducerIds.apply(&mut image, 7);
+    assert_eq!(first, Outcome::ProducerIds { first: 0 });
+    assert_eq!(
+        second,
+        Outcome::ProducerIds {
+            first: PRODUCER_ID_BLOCK
+        }
+    );
+}
+
+#[test]
+fn a_move_ends_only_with_its_newest_target_and_cannot_be_cancelled_afterwards() {
+    let mut image = MetadataImage::default();
+    let orders = topic("orders", 1);
+    let (topic, partition) = (orders.id, 0);
+    create_topic(&mut image, orders);
+    for (node, at) in [(3, 8), (4, 9), (3, 10)] {
+        let target = Assignment {
+            replicas: vec![NodeId(node)],
+            extra_voter: None,
+        };
+        Command::Move {
+            topic,
+            partition,
+            target,
+        }
+        .apply(&mut image, at);
+    }
+    for (version, replicas) in [(8, 4), (10, 1)] {
+        Command::EndMove {
+            topic,
+            partition,
+            version,
+        }
+        .apply(&mut image, version + 3);
+        assert_eq!(
+            image.topics["orders"].partitions[0].replicas.len(),
+            replicas
+        );
+    }
+    let cancel = Command::CancelMove { topic, partition };
+    assert_eq!(cancel.apply(&mut image, 14), Outcome::NoMove);
+}

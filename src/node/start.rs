@@ -10,8 +10,9 @@ use tokio_util::task::TaskTracker;
 
 use super::broker::Broker;
 use super::cluster::{
-    Cluster, KafkaPortGate, Readiness, reconcile_replicas, run_node_maintenance,
-    run_preferred_leaders, run_readiness, run_reassignments, run_recovery, run_space,
+    Cluster, KafkaPortGate, Readiness, reconcile_replicas, run_metadata_contact,
+    run_node_maintenance, run_preferred_leaders, run_readiness, run_reassignments, run_recovery,
+    run_space,
 };
 use super::http;
 use super::identity::{self, StoredIndex};
@@ -231,6 +232,7 @@ async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
     tasks.spawn(reconcile_replicas(cluster.clone()));
     tasks.spawn(run_node_maintenance(cluster.clone(), ticks, noop_term));
     tasks.spawn(run_space(cluster.clone()));
+    tasks.spawn(run_metadata_contact(cluster.clone()));
     tasks.spawn(run_reassignments(cluster.clone()));
     tasks.spawn(run_preferred_leaders(cluster.clone(), leaving.subscribe()));
     let (ready, ready_seen) = watch::channel(Readiness::NotReady("the node to start".to_owned()));
@@ -384,7 +386,7 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
     let (storage, damage) =
         Storage::open(&spec.data_dir, options).map_err(|error| FatalError::storage(&error))?;
     for DamagedLog { group, what, kept } in &damage {
-        tracing::error!(%group, what, ?kept, "a log is damaged");
+        tracing::error!(%group, what, ?kept, "found a damaged log");
         let text = match kept {
             KeptRecords::All => {
                 format!("a file of {group} is damaged; no record is lost")

@@ -269,3 +269,47 @@ async fn a_partition_without_a_leader_is_named() {
         assert!(ran.to_string().contains(&wanted), "{ran}");
     }
 }
+
+#[tokio::test]
+async fn the_only_replica_takes_no_record_while_its_topic_could_be_deleted_without_it() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster
+        .run("topic create orders --partitions 1 --replication-factor 1")
+        .await;
+    let alone = cluster.leader("orders", 0).await;
+    let rest = others(alone);
+    cluster
+        .run(&format!("net partition {alone} {},{}", rest[0], rest[1]))
+        .await;
+    until(
+        "the node returns NOT_LEADER_OR_FOLLOWER",
+        async || match produce::one(cluster.kafka(alone), ("orders", 0), b"here", SOON).await {
+            Err(error) if error == "error 6" => Ok(()),
+            other => Err(format!("{other:?}")),
+        },
+    )
+    .await;
+    cluster.run("net heal").await;
+    takes_a_record(&cluster, 0).await;
+}
+
+#[tokio::test]
+async fn a_node_that_is_cut_from_the_metadata_leader_still_learns_of_new_topics() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
+    let cut_off = others(leader)[0];
+    cut(&cluster, &[(leader, cut_off)]).await;
+    until("the node between the two leads", async || {
+        let seen = cluster.view(cut_off).await?.controller;
+        (seen == Some(others(leader)[1]))
+            .then_some(())
+            .ok_or(format!("{seen:?} leads"))
+    })
+    .await;
+    cluster.run("topic create orders").await;
+    until("the node lists the topic", async || {
+        let view = cluster.view(cut_off).await?;
+        view.topic("orders").map(drop).ok_or(format!("{view:?}"))
+    })
+    .await;
+}

@@ -26,7 +26,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 #[rustfmt::skip]
 const TABLE: [Row; 61] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
-    Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 2),
+    Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 6),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
     Row("ack-before-sync", "power-loss", Invariant::AckedIsDurable, 1),
     Row("ack-without-majority", "quorum-loss", Invariant::AckedIsDurable, 1),

@@ -6,6 +6,7 @@
 mod alter_topics;
 mod changes;
 mod maintenance;
+mod metadata_contact;
 mod placement;
 mod preferred_leaders;
 mod quorum;
@@ -38,6 +39,7 @@ use crate::model::{BootId, GroupId, NodeId, NodeSpec, TopicId};
 pub use alter_topics::NewPartitions;
 pub use changes::{CreateMode, too_many_partitions};
 pub use maintenance::run_node_maintenance;
+pub use metadata_contact::run_metadata_contact;
 pub use preferred_leaders::run_preferred_leaders;
 pub use quorum::{QuorumState, VoterState};
 pub use readiness::{KafkaPortGate, Readiness, run_readiness};
@@ -182,6 +184,14 @@ impl Cluster {
         peers.reaches_majority(me, &Voters::uniform(&nodes))
     }
 
+    pub fn reaches_all_nodes(&self) -> bool {
+        let peers = self.context.peers.borrow();
+        peers
+            .peers
+            .keys()
+            .all(|node| peers.reaches(self.spec.node, *node))
+    }
+
     /// The controller in responses to clients. If this node reaches no majority, it reports no
     /// controller, so that clients ask another broker, whose metadata is up to date.
     pub fn advertised_controller(&self) -> Option<NodeId> {
@@ -191,7 +201,7 @@ impl Cluster {
 
     /// The leader of a partition in responses to clients. A leader that this node considers down is
     /// included if another node receives its pings, or if this node reaches no majority and so
-    /// cannot know whether the leader is up.
+    /// cannot know whether the leader is up. A fenced node does not name itself.
     pub fn advertised_leadership(&self, group: GroupId) -> Leadership {
         let known = self.leadership(group);
         let last = self.context.leaders.get(group).and_then(|info| info.leader);
@@ -201,7 +211,9 @@ impl Cluster {
             drop(peers);
             is_silent && self.is_advertised(*leader)
         };
-        let leader = known.leader.or(last.filter(is_cut_off));
+        let is_fenced = !self.is_metadata_current() && !planted_bugs::leads_alone();
+        let serves = |leader: &NodeId| *leader != self.spec.node || !is_fenced;
+        let leader = known.leader.filter(serves).or(last.filter(is_cut_off));
         Leadership { leader, ..known }
     }
 

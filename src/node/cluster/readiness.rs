@@ -68,16 +68,19 @@ pub async fn run_readiness(
     let mut peers = cluster.context.peers.clone();
     let mut leaders = cluster.watch_leaders();
     let mut image = cluster.watch_image();
-    let mut caught_up = false;
+    let mut is_current = cluster.context.is_metadata_current.subscribe();
     let mut leaders_by = None;
     let mut last_report = LastReport::default();
     loop {
         last_report.update(&cluster);
-        if !caught_up && cluster.waits_for().is_none() {
-            caught_up = cluster.read_barrier().await.is_ok();
-            cluster.context.is_metadata_current.send_replace(caught_up);
+        if !cluster.reaches_most_nodes() {
+            cluster.set_metadata_outdated();
+        }
+        if !cluster.is_metadata_current() && cluster.waits_for().is_none() {
+            cluster.catch_up_with_metadata().await;
             last_report.update(&cluster);
         }
+        let caught_up = *is_current.borrow_and_update();
         let now = match cluster.waits_for() {
             Some(reason) => {
                 leaders_by = None;
@@ -104,6 +107,7 @@ pub async fn run_readiness(
             changed = peers.changed() => changed.is_ok(),
             changed = leaders.changed() => changed.is_ok(),
             changed = image.changed() => changed.is_ok(),
+            changed = is_current.changed() => changed.is_ok(),
             () = again, if !caught_up || *ready.borrow() != Readiness::Ready => true,
         };
         if !alive {

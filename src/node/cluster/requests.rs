@@ -46,6 +46,9 @@ pub async fn handle_request(
 /// Returns an error if this node cannot take over partitions. A leader does not always know that a
 /// follower has lost its disk and recovers.
 fn can_lead(cluster: &Cluster) -> Result<Bytes, String> {
+    if !cluster.is_metadata_current() {
+        return Err("the metadata may be out of date".to_owned());
+    }
     if cluster.storage.space() != SpaceLevel::Enough {
         return Err("the disk is nearly full".to_owned());
     }

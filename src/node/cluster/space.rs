@@ -44,7 +44,7 @@ pub async fn run_space(cluster: Cluster) {
 
 /// Transfers leadership to replicas that can take over. Without such a replica this node stays the
 /// leader and still serves reads.
-async fn hand_over_partitions(cluster: &Cluster) {
+pub(super) async fn hand_over_partitions(cluster: &Cluster) {
     let peers = cluster.spec.peers.iter();
     let responses = join_all(peers.map(async |peer| (peer.id, can_lead(cluster, peer.id).await)));
     let unfit = responses

@@ -61,11 +61,13 @@ impl Cluster {
     pub async fn update_known(&self, update: &TopicUpdate, timeout: Duration) -> bool {
         let mut leaders = self.watch_leaders();
         let mut image = self.watch_image();
+        let mut peers = self.context.peers.clone();
         let known = async {
             while !self.knows(update) {
                 let changed = tokio::select! {
                     changed = leaders.changed() => changed.is_ok(),
                     changed = image.changed() => changed.is_ok(),
+                    changed = peers.changed() => changed.is_ok(),
                 };
                 if !changed {
                     return false;
@@ -82,10 +84,19 @@ impl Cluster {
         let count = topic.map_or(0, |topic| topic.partitions.len());
         let is_led = |index| {
             let group = GroupId::partition(update.topic, index);
+            let replicas = image.partition(group).map(|partition| &partition.replicas);
             self.leadership(group).leader.is_some()
+                || replicas
+                    .is_some_and(|replicas| replicas.iter().any(|node| self.is_behind_cut(*node)))
         };
         image.applied >= update.index
             && count >= update.partitions.end as usize
             && update.partitions.clone().all(is_led)
+    }
+
+    /// Whether a node runs, but has no link to this one. Then this node may never learn that it leads.
+    fn is_behind_cut(&self, node: NodeId) -> bool {
+        let peers = self.context.peers.borrow();
+        peers.is_up(node) && !peers.reaches(self.spec.node, node)
     }
 }

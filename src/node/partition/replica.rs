@@ -34,8 +34,8 @@ pub struct NodeContext {
     /// Increases by one every second.
     pub ticks: watch::Receiver<u64>,
     pub images: watch::Receiver<Arc<MetadataImage>>,
-    /// Whether `images` has all that was committed before this node started. Until then it may lack a loss
-    /// of records, so replicas take no appends and coordinators do not load.
+    /// Whether `images` has caught up since this node started or last lost the metadata group. If not, it
+    /// may lack a deletion or a loss of records, so replicas take no appends and coordinators do not load.
     pub is_metadata_current: watch::Sender<bool>,
     pub settings: Arc<Settings>,
     pub compaction: CompactionThread,
@@ -173,9 +173,8 @@ impl Replica {
     /// Permits appends while this replica leads and reaches a majority.
     fn append_permission(&self) -> Option<AppendPermission> {
         let term = self.serving_term()?;
-        if !*self.context.is_metadata_current.borrow()
-            || planted_bugs::is_late(self.group.id(), term)
-        {
+        let is_current = *self.context.is_metadata_current.borrow() || planted_bugs::leads_alone();
+        if !is_current || planted_bugs::is_late(self.group.id(), term) {
             return None;
         }
         let voters = self.group.voters();

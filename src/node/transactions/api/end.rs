@@ -25,19 +25,28 @@ const NEW_EPOCHS: i16 = 5;
 /// What an EndTxn needs from the cluster.
 pub struct EndContext {
     /// A new producer id, if the epochs of the current one are exhausted.
-    pub new_id: Result<i64, ResponseError>,
+    pub new_id: i64,
     pub image: Arc<MetadataImage>,
 }
 
 impl EndContext {
-    pub async fn of(cluster: &Cluster, version: i16, request: &EndTxnRequest) -> Self {
+    pub async fn of(
+        cluster: &Cluster,
+        version: i16,
+        request: &EndTxnRequest,
+    ) -> Result<Self, ResponseError> {
         let new_id = if version >= NEW_EPOCHS && producer(request).is_exhausted() {
-            cluster.allocate_producer_id().await
+            cluster.allocate_producer_id().await?
         } else {
-            Ok(NO_PRODUCER_ID)
+            NO_PRODUCER_ID
         };
+        // A node that loses records waits until its peers know that, but only those that it reaches.
+        if request.committed && !cluster.reaches_all_nodes() {
+            let is_current = cluster.read_barrier().await;
+            is_current.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
+        }
         let image = cluster.image();
-        Self { new_id, image }
+        Ok(Self { new_id, image })
     }
 }
 
@@ -45,17 +54,11 @@ pub async fn handle<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,
     request: &EndTxnRequest,
-    context: EndContext,
+    context: Result<EndContext, ResponseError>,
 ) -> EndTxnResponse {
-    let ended = match context.new_id {
-        Ok(new_id) => {
-            end(
-                shard,
-                ending(version, request, new_id),
-                request,
-                &context.image,
-            )
-            .await
+    let ended = match context {
+        Ok(EndContext { new_id, image }) => {
+            end(shard, ending(version, request, new_id), request, &image).await
         }
         Err(error) => Err(error),
     };

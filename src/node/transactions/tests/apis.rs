@@ -136,7 +136,7 @@ async fn add(shard: &Shard, version: i16, asked: AddPartitionsToTxnTransaction) 
 
 fn end_context() -> end::EndContext {
     end::EndContext {
-        new_id: Ok(-1),
+        new_id: -1,
         image: Arc::default(),
     }
 }
@@ -156,7 +156,13 @@ async fn a_transaction_is_committed_at_every_version() {
         let producer = session(&shard).await;
         let added = add(&shard, version, partitions(producer, &[0, 1])).await;
         assert_eq!(added, [0, 0]);
-        let response = end::handle(lookup(&shard), version, &ending(producer), end_context()).await;
+        let response = end::handle(
+            lookup(&shard),
+            version,
+            &ending(producer),
+            Ok(end_context()),
+        )
+        .await;
         let body = ResponseKind::EndTxn(response);
         let ResponseKind::EndTxn(read) = through_the_wire(ApiKey::EndTxn, version, &body) else {
             panic!("another kind");
@@ -182,7 +188,7 @@ async fn a_short_interruption_loses_no_marker() {
     let shard = over(Arc::clone(&log));
     let producer = session(&shard).await;
     add(&shard, 3, partitions(producer, &[0])).await;
-    end::handle(lookup(&shard), 5, &ending(producer), end_context()).await;
+    end::handle(lookup(&shard), 5, &ending(producer), Ok(end_context())).await;
     let unsent = || shard.run_maintenance(|table, _| table.take_unsent());
     assert_eq!(unsent().unwrap().len(), 1);
     log.follow();
@@ -205,7 +211,7 @@ async fn fenced_producers_get_the_error_that_they_know() {
     for version in versions(ApiKey::AddPartitionsToTxn) {
         let code = if version < 2 { 47 } else { 90 };
         assert_eq!(add(&shard, version, partitions(old, &[0])).await, [code]);
-        let ended = end::handle(lookup(&shard), version, &ending(old), end_context()).await;
+        let ended = end::handle(lookup(&shard), version, &ending(old), Ok(end_context())).await;
         assert_eq!(ended.error_code, code);
     }
 }
@@ -254,10 +260,10 @@ async fn bad_requests_are_refused() {
     }
     let unknown = Producer { id: 1, epoch: 0 };
     assert_eq!(add(&shard, 3, partitions(unknown, &[0])).await, [49]);
-    let ended = end::handle(lookup(&shard), 3, &ending(unknown), end_context()).await;
+    let ended = end::handle(lookup(&shard), 3, &ending(unknown), Ok(end_context())).await;
     assert_eq!(ended.error_code, 49);
     let nowhere: CoordinatorLookup<MemoryLog> = Err(ResponseError::NotCoordinator);
-    let ended = end::handle(nowhere, 3, &ending(unknown), end_context()).await;
+    let ended = end::handle(nowhere, 3, &ending(unknown), Ok(end_context())).await;
     assert_eq!(ended.error_code, 16);
 }
 

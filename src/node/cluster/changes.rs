@@ -19,7 +19,8 @@ use super::{ApiError, Cluster, NewTopic};
 use crate::model::{GroupId, NodeId, TopicId};
 use crate::node::link::{Channel, LinkError, PeerMethod};
 use crate::node::metadata::{
-    Command, Outcome, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss, TopicImage,
+    Command, MetadataImage, Outcome, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss,
+    TopicImage,
 };
 use crate::node::raft::{ApplyResult, WriteError};
 
@@ -77,14 +78,22 @@ impl Cluster {
     }
 
     async fn delete_topic(&self, id: TopicId, deadline: Instant) -> Result<(), ApiError> {
+        let topic = self.image().topic_by_id(id).cloned();
         let outcome = self.propose(&Command::DeleteTopic { id }, deadline).await;
         if outcome.map_err(no_answer)? != Outcome::Done {
             let code = ResponseError::UnknownTopicId;
             return Err(ApiError::new(code, "no such topic"));
         }
         let mut images = self.watch_image();
-        let deleted = images.wait_for(|image| image.topic_by_id(id).is_none());
-        if let Ok(Ok(_)) = tokio::time::timeout_at(deadline, deleted).await {
+        let deleted = async {
+            let is_gone = |image: &Arc<MetadataImage>| image.topic_by_id(id).is_none();
+            images.wait_for(is_gone).await.map(drop).ok()?;
+            if let Some(topic) = &topic {
+                self.wait_until_closed(topic).await;
+            }
+            Some(())
+        };
+        if let Ok(Some(())) = tokio::time::timeout_at(deadline, deleted).await {
             return Ok(());
         }
         let message = "the topic is still being deleted";

@@ -332,7 +332,10 @@ fn is_stale_metadata(change: &Difference<'_>) -> bool {
                 .filter(|(response, _)| *response != before);
             let mut rivals =
                 others.filter(|(_, old)| old.epoch == new.epoch && old.leader.is_some());
-            new.replicas.len() == history.replicas_of(partition).len()
+            let original = history.replicas_of(partition).len();
+            let may_be_moved = history.topics[partition.0 as usize].moves
+                && (1..=original).contains(&new.replicas.len());
+            (new.replicas.len() == original || may_be_moved)
                 && (new.leader.is_none() || rivals.all(|(_, old)| old.leader == new.leader))
         })
     })

@@ -72,6 +72,10 @@ pub const DEAD_AFTER: Duration = Duration::from_millis(250);
 /// Interval of a node's periodic work, such as announcing its leaderships again. A follower leaves
 /// the ISR if it still lacks a committed entry after one to two intervals.
 pub const TICK_EVERY: Duration = Duration::from_secs(1);
+/// A node is fenced after this many ticks without the metadata leader. An election or a transfer ends earlier.
+pub const FENCE_AFTER_TICKS: u32 = 4;
+/// A node is fenced within this time after it has lost the metadata leader.
+pub const FENCED_WITHIN: Duration = TICK_EVERY.saturating_mul(FENCE_AFTER_TICKS + 1);
 /// After the failure of a leader, each further candidate campaigns this much later than the one
 /// before.
 pub const NEXT_CANDIDATE: Duration = Duration::from_millis(100);

@@ -294,23 +294,6 @@ async fn the_only_replica_takes_no_record_while_its_topic_could_be_deleted_witho
 }
 
 #[tokio::test]
-async fn a_deleted_topic_takes_no_record_on_a_node_that_has_missed_the_deletion() {
-    let cluster = Cluster::up(Data::Ephemeral).await;
-    cluster
-        .run("topic create orders --partitions 3 --replication-factor 1")
-        .await;
-    let view = cluster.view(NODES[0]).await.unwrap();
-    let leader = view.controller.unwrap();
-    let cut_off = others(leader)[0];
-    let is_there = |partition: &u32| view.leader("orders", *partition) == Some(cut_off);
-    let partition = (0..PARTITIONS).find(is_there).unwrap();
-    cut(&cluster, &[(leader, cut_off)]).await;
-    cluster.run("topic delete orders").await;
-    let acked = produce::one(cluster.kafka(cut_off), ("orders", partition), b"late", SOON).await;
-    assert!(acked.is_err(), "{acked:?}");
-}
-
-#[tokio::test]
 async fn a_node_that_is_cut_from_the_metadata_leader_still_learns_of_new_topics() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();

@@ -42,6 +42,7 @@ mod restart;
 mod scenario;
 mod search;
 mod search_disk;
+mod stale_metadata;
 #[cfg(feature = "planted-bugs")]
 mod table;
 mod tell;

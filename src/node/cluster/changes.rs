@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::placement::{ReplicaPlacer, extra_voter};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster, NewTopic};
-use crate::model::{GroupId, NodeId, TopicId};
+use crate::model::{GroupId, NodeId, TopicId, defaults};
 use crate::node::link::{Channel, LinkError, PeerMethod};
 use crate::node::metadata::{
     Command, MetadataImage, Outcome, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss,
@@ -30,12 +30,18 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 impl Cluster {
     /// Creates topics. Returns when every partition has a leader that every live node knows, or
     /// after `timeout`, with `RequestTimedOut` for the topics that are not ready.
+    ///
+    /// Waits first until no deleted topic of the same name takes records, which would be lost.
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
         timeout: Duration,
         check: CreateMode,
     ) -> Vec<Result<Arc<TopicImage>, ApiError>> {
+        // Without a metadata leader, the proposals below wait for one.
+        let _is_current = self.confirm_metadata().await;
+        self.wait_until_closed(|old| topics.iter().any(|new| new.name == old.name))
+            .await;
         let deadline = Instant::now() + timeout;
         let topics = topics.into_iter();
         join_all(topics.map(|topic| self.create_topic(topic, deadline, check))).await
@@ -78,23 +84,23 @@ impl Cluster {
     }
 
     async fn delete_topic(&self, id: TopicId, deadline: Instant) -> Result<(), ApiError> {
-        let topic = self.image().topic_by_id(id).cloned();
         let outcome = self.propose(&Command::DeleteTopic { id }, deadline).await;
-        if outcome.map_err(no_answer)? != Outcome::Done {
-            let code = ResponseError::UnknownTopicId;
-            return Err(ApiError::new(code, "no such topic"));
-        }
+        let result = match outcome.map_err(no_answer)? {
+            Outcome::Done => Ok(()),
+            _ => Err(ApiError::new(
+                ResponseError::UnknownTopicId,
+                "no such topic",
+            )),
+        };
         let mut images = self.watch_image();
         let deleted = async {
             let is_gone = |image: &Arc<MetadataImage>| image.topic_by_id(id).is_none();
             images.wait_for(is_gone).await.map(drop).ok()?;
-            if let Some(topic) = &topic {
-                self.wait_until_closed(topic).await;
-            }
+            self.wait_until_closed(|topic| topic.id == id).await;
             Some(())
         };
         if let Ok(Some(())) = tokio::time::timeout_at(deadline, deleted).await {
-            return Ok(());
+            return result;
         }
         let message = "the topic is still being deleted";
         Err(ApiError::new(ResponseError::RequestTimedOut, message))
@@ -196,7 +202,10 @@ impl Cluster {
     ) -> Result<Outcome, ProposeFailure> {
         let leader = self.controller().ok_or(ProposeFailure::NotStored)?;
         if leader == self.spec.node {
-            return self.propose_here(payload.clone()).await;
+            // A client may set a timeout of 0, and still expects the change.
+            let deadline = deadline.max(Instant::now() + defaults::TICK_EVERY);
+            let proposed = tokio::time::timeout_at(deadline, self.propose_here(payload.clone()));
+            return proposed.await.unwrap_or(Err(ProposeFailure::Unknown));
         }
         let timeout = deadline.saturating_duration_since(Instant::now());
         let response = self.call(leader, PeerMethod::Propose, payload.clone(), timeout);

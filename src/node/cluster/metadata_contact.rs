@@ -8,27 +8,24 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
+use tokio::time::timeout_at;
 
 use super::Cluster;
 use super::space::hand_over_partitions;
 use super::topic_update::TopicUpdate;
 use crate::model::{GroupId, NodeId, defaults};
 use crate::node::leadership::{PeerTable, move_partition, next_candidate};
-use crate::node::link::{LinkError, PeerMethod};
-use crate::node::metadata::{PartitionImage, TopicImage};
+use crate::node::link::PeerMethod;
+use crate::node::metadata::{DeletedTopic, PartitionImage, TopicImage};
 use crate::node::raft::ReplicaNodes;
 
 /// The metadata leader hands over to a node that has reached more nodes at this many ticks in a row. A
 /// node that starts reaches its peers at slightly different times.
 const TRANSFER_AFTER_TICKS: u32 = 2;
-/// A node is fenced after this many ticks without the metadata leader. An election or a transfer ends earlier.
-const FENCE_AFTER_TICKS: u32 = 4;
 /// A fenced node hands its partitions over after this many ticks. A short fence ends earlier.
 const HAND_OVER_AFTER_TICKS: u32 = 2;
 /// A node whose tick is this late was paused, so it cannot tell for how long it has had no contact.
 const PAUSED_AFTER: Duration = Duration::from_millis(1500);
-/// A node is fenced within this time after it has lost the metadata leader.
-const FENCED_WITHIN: Duration = defaults::TICK_EVERY.saturating_mul(FENCE_AFTER_TICKS + 1);
 
 /// Checks the contact every second, until the node shuts down.
 pub async fn run_metadata_contact(cluster: Cluster) {
@@ -44,7 +41,7 @@ async fn fence(cluster: &Cluster) {
         } else {
             without_leader + 1
         };
-        if without_leader >= FENCE_AFTER_TICKS || last_tick.elapsed() > PAUSED_AFTER {
+        if without_leader >= defaults::FENCE_AFTER_TICKS || last_tick.elapsed() > PAUSED_AFTER {
             cluster.set_metadata_outdated();
         }
         last_tick = Instant::now();
@@ -87,33 +84,52 @@ fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Waits until no partition of a topic can commit records. This node has applied its deletion. A majority of
-    /// the voters may lack it, but then they are fenced after [`FENCED_WITHIN`].
-    pub(super) async fn wait_until_closed(&self, topic: &TopicImage) {
+    /// Waits until no partition of these deleted topics can commit records, for [`defaults::FENCED_WITHIN`] at
+    /// most. A majority of the voters may lack the deletion.
+    pub async fn wait_until_closed(&self, is_wanted: impl Fn(&TopicImage) -> bool) {
+        let image = self.image();
+        for deleted in &image.recently_deleted {
+            if is_wanted(&deleted.topic) && deleted.closed_by > Instant::now() {
+                let known = self.wait_until_known(deleted);
+                let _known_or_fenced = timeout_at(deleted.closed_by.into(), known).await;
+            }
+        }
+    }
+
+    /// Waits until too few replicas lack a deletion to commit. A node without a connection may lack it, because
+    /// a link that is reset looks like a dead process.
+    async fn wait_until_known(&self, deleted: &DeletedTopic) {
         let update = TopicUpdate {
-            topic: topic.id,
-            index: self.image().applied,
+            topic: deleted.topic.id,
+            index: deleted.index,
             partitions: 0..0,
         };
         let payload = Bytes::from(serde_json::to_vec(&update).expect("an update is plain data"));
         let ask = async |node| {
-            let answer = self.call(node, PeerMethod::Await, payload.clone(), FENCED_WITHIN);
-            // A node without a connection is down, or has been fenced.
-            matches!(answer.await, Ok(_) | Err(LinkError::Down(_))).then_some(node)
+            let answer = self.call(
+                node,
+                PeerMethod::Await,
+                payload.clone(),
+                defaults::FENCED_WITHIN,
+            );
+            answer.await.is_ok().then_some(node)
         };
-        let mut unaware: BTreeSet<NodeId> = self.spec.peers.iter().map(|peer| peer.id).collect();
+        let nodes = self.spec.node_ids().into_iter();
+        let mut unaware: BTreeSet<NodeId> = nodes.filter(|node| *node != self.spec.node).collect();
         let mut answers: FuturesUnordered<_> = unaware.iter().copied().map(ask).collect();
         let can_commit = |partition: &PartitionImage, unaware: &BTreeSet<NodeId>| {
             let nodes = ReplicaNodes::of(partition);
             let count = nodes.all().filter(|node| unaware.contains(node)).count();
             count > nodes.members.len() / 2 || (nodes.are_changing && count > 0)
         };
-        while topic
-            .partitions
+        let partitions = &deleted.topic.partitions;
+        while partitions
             .iter()
             .any(|partition| can_commit(partition, &unaware))
-            && let Some(aware) = answers.next().await
         {
+            let Some(aware) = answers.next().await else {
+                return std::future::pending().await;
+            };
             unaware.retain(|node| Some(*node) != aware);
         }
     }
@@ -127,18 +143,22 @@ impl Cluster {
         *self.context.is_metadata_current.borrow()
     }
 
-    /// Ends the fence if a read barrier succeeds. Gives up as soon as the metadata leader is out of reach.
-    pub(super) async fn catch_up_with_metadata(&self) {
+    /// Whether a read barrier succeeds. Gives up as soon as the metadata leader is out of reach.
+    pub async fn confirm_metadata(&self) -> bool {
         let Some(leader) = self.controller() else {
-            return;
+            return false;
         };
         let mut peers = self.context.peers.clone();
-        let is_current = tokio::select! {
+        tokio::select! {
             biased;
             _ = peers.wait_for(|peers| !peers.reaches(self.spec.node, leader)) => false,
             passed = self.read_barrier() => passed.is_ok(),
-        };
-        if is_current {
+        }
+    }
+
+    /// Ends the fence if a read barrier succeeds.
+    pub(super) async fn catch_up_with_metadata(&self) {
+        if self.confirm_metadata().await {
             self.context.is_metadata_current.send_replace(true);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use tokio::sync::watch;
@@ -30,8 +31,13 @@ impl MetadataApplier {
         let mut image = MetadataImage::clone(&self.image.borrow());
         let outcome = change(&mut image);
         image.applied = at.index;
-        self.image.send_replace(Arc::new(image));
+        self.replace(image);
         outcome
+    }
+
+    fn replace(&self, mut image: MetadataImage) {
+        image.note_deletions(&self.image.borrow(), Instant::now());
+        self.image.send_replace(Arc::new(image));
     }
 }
 
@@ -63,8 +69,7 @@ impl Applier for MetadataApplier {
     }
 
     fn restore(&mut self, _at: LogPosition, state: Bytes) -> io::Result<()> {
-        let image: MetadataImage = serde_json::from_slice(&state)?;
-        self.image.send_replace(Arc::new(image));
+        self.replace(serde_json::from_slice(&state)?);
         Ok(())
     }
 

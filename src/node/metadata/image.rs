@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
 use super::Reassignment;
 use crate::model::configs::{DynamicConfigs, TopicConfigs};
-use crate::model::{GroupId, NodeId, Settings, TopicId};
+use crate::model::{GroupId, NodeId, Settings, TopicId, defaults};
 
 /// Stands for all brokers in [`MetadataImage::broker_configs`]. No node has this id.
 pub const ALL_BROKERS: NodeId = NodeId(0);
@@ -113,9 +114,42 @@ pub struct MetadataImage {
     /// Configs that were set for brokers while they run.
     #[serde(default)]
     pub broker_configs: BTreeMap<NodeId, BTreeMap<String, String>>,
+    /// The topics whose deletion this node has applied within the last [`defaults::FENCED_WITHIN`], and perhaps
+    /// older ones. Other nodes may not know of these deletions yet.
+    #[serde(skip)]
+    pub recently_deleted: Vec<DeletedTopic>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeletedTopic {
+    pub topic: Arc<TopicImage>,
+    /// A metadata log index that includes the deletion.
+    pub index: u64,
+    /// By then each node has applied the deletion or is fenced.
+    pub closed_by: Instant,
 }
 
 impl MetadataImage {
+    /// Fills [`Self::recently_deleted`], given the image that this one replaces.
+    pub fn note_deletions(&mut self, before: &Self, now: Instant) {
+        let is_gone =
+            |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);
+        let new = before
+            .topics
+            .values()
+            .filter(is_gone)
+            .map(|topic| DeletedTopic {
+                topic: Arc::clone(topic),
+                index: self.applied,
+                closed_by: now + defaults::FENCED_WITHIN,
+            });
+        let recent = before
+            .recently_deleted
+            .iter()
+            .filter(|deleted| deleted.closed_by > now);
+        self.recently_deleted = recent.cloned().chain(new).collect();
+    }
+
     /// The configs of a broker that were set while it runs.
     pub fn dynamic_configs(&self, broker: NodeId) -> DynamicConfigs<'_> {
         DynamicConfigs {

@@ -12,5 +12,5 @@ mod reassignment;
 pub use applier::MetadataApplier;
 pub use command::{Command, Outcome, PRODUCER_ID_BLOCK};
 pub use config_change::{ConfigChange, ConfigOperation, ListChange};
-pub use image::{ALL_BROKERS, MetadataImage, PartitionImage, RecordLoss, TopicImage};
+pub use image::{ALL_BROKERS, DeletedTopic, MetadataImage, PartitionImage, RecordLoss, TopicImage};
 pub use reassignment::{Assignment, MemberId, Reassignment};

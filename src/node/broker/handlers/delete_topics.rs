@@ -10,7 +10,7 @@ use super::checks::repeated;
 use super::{HandlerContext, bounded_timeout, text};
 use crate::model::TopicId;
 use crate::node::cluster::ApiError;
-use crate::node::metadata::MetadataImage;
+use crate::node::metadata::{MetadataImage, TopicImage};
 
 /// The first version that identifies topics by id.
 const IDS: i16 = 6;
@@ -36,6 +36,18 @@ pub async fn handle(
     if found.iter().any(is_unknown) && cx.cluster.read_barrier().await.is_ok() {
         found = find_all(&cx.cluster.image(), &requested);
     }
+    // An earlier request may have deleted the topic, and may have timed out.
+    let is_named = |old: &TopicImage| {
+        let is_same = |topic: &RequestedTopic| {
+            topic.id == old.id.0
+                || topic
+                    .name
+                    .as_ref()
+                    .is_some_and(|name| name.as_str() == old.name)
+        };
+        requested.iter().any(is_same)
+    };
+    cx.cluster.wait_until_closed(is_named).await;
     let ids = found.iter().flatten().copied().collect();
     let timeout = bounded_timeout(request.timeout_ms);
     let mut deleted = cx.cluster.delete_topics(ids, timeout).await.into_iter();

@@ -33,9 +33,19 @@ impl GroupCoordinators {
         request: TxnOffsetCommitRequest,
         verify: impl Future<Output = Result<(), ResponseError>>,
     ) -> TxnOffsetCommitResponse {
-        let shard = self.hosted.coordinator_for(&request.group_id);
+        let confirmed = self.confirm_metadata().await;
+        let shard = confirmed.and_then(|()| self.hosted.coordinator_for(&request.group_id));
         let image = self.hosted.cluster.image();
         transactional_offsets::commit(shard, &image, (version, request), verify).await
+    }
+
+    /// An offset belongs to the id of its topic. With old metadata, a coordinator would commit or return
+    /// the offsets of a topic that was deleted and created again.
+    async fn confirm_metadata(&self) -> Result<(), ResponseError> {
+        let is_current = self.hosted.cluster.confirm_metadata().await;
+        is_current
+            .then_some(())
+            .ok_or(ResponseError::NotCoordinator)
     }
 
     /// Handles a request of the group APIs. Returns `None` for any other request.
@@ -45,7 +55,14 @@ impl GroupCoordinators {
         (client_id, host): (&str, IpAddr),
         request: RequestKind,
     ) -> Option<ResponseKind> {
+        let confirmed = match request {
+            RequestKind::OffsetCommit(_) | RequestKind::OffsetFetch(_) => {
+                self.confirm_metadata().await
+            }
+            _ => Ok(()),
+        };
         let shard = |group: &str| {
+            confirmed?;
             if planted_bugs::is_coordinator_dead() {
                 return Err(ResponseError::CoordinatorLoadInProgress);
             }

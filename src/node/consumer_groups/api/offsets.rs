@@ -56,7 +56,7 @@ pub async fn commit<L: StateLog>(
     };
     let mut codes = checked
         .into_iter()
-        .map(|checked| code(checked.map(drop).and(result)));
+        .map(|checked| commit_code(&checked, result));
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(codes.by_ref());
         let partitions = partitions.map(|(partition, code)| {
@@ -70,6 +70,18 @@ pub async fn commit<L: StateLog>(
             .with_partitions(partitions)
     });
     OffsetCommitResponse::default().with_topics(topics.collect())
+}
+
+/// The error code of one partition. A node that is not the coordinator may not know the topic yet, and
+/// UNKNOWN_TOPIC_OR_PARTITION would keep the client there.
+pub fn commit_code(
+    checked: &Result<OffsetChange, ResponseError>,
+    stored: Result<(), ResponseError>,
+) -> i16 {
+    match checked {
+        Err(error) if stored != Err(ResponseError::NotCoordinator) => error.code(),
+        _ => code(stored),
+    }
 }
 
 /// Commits offsets, at once or at the end of a transaction.

@@ -11,8 +11,7 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::code;
-use super::offsets::{checked_changes, store};
+use super::offsets::{checked_changes, commit_code, store};
 use crate::node::consumer_groups::coordinators::CoordinatorLookup;
 use crate::node::coordinator::{OpenTransaction, StateLog};
 use crate::node::metadata::MetadataImage;
@@ -45,7 +44,7 @@ pub async fn commit<L: StateLog>(
     let result = committed.await;
     let mut codes = checked
         .into_iter()
-        .map(|checked| code(checked.map(drop).and(result)));
+        .map(|checked| commit_code(&checked, result));
     let topics = std::mem::take(&mut plain.topics).into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(codes.by_ref());
         let partitions = partitions.map(|(partition, code)| {

@@ -1,0 +1,139 @@
+//! A topic is deleted and created again while one node does not get the changes.
+
+use std::time::Duration;
+
+use chronik_dev::client::Connection;
+use chronik_dev::client::admin::topic_name;
+use chronik_dev::client::group::offsets::committed as offsets_in;
+use chronik_dev::model::NodeId;
+use kafka_protocol::messages::DeleteTopicsRequest;
+
+use crate::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::wait::until;
+use crate::{offsets, produce};
+
+const CREATE: &str = "topic create orders --partitions 3 --replication-factor 1";
+const UNKNOWN_TOPIC: i16 = 3;
+
+/// Has the only replica of `partition`, and a faulty link to the metadata leader.
+struct StaleNode {
+    cluster: Cluster,
+    leader: NodeId,
+    node: NodeId,
+    partition: u32,
+}
+
+impl StaleNode {
+    async fn after(fault: &str) -> Self {
+        let cluster = Cluster::up(Data::Ephemeral).await;
+        cluster.run(CREATE).await;
+        let view = cluster.view(NODES[0]).await.unwrap();
+        let leader = view.controller.unwrap();
+        let node = others(leader)[0];
+        let partition = (0..3).find(|partition| view.leader("orders", *partition) == Some(node));
+        let link = if fault == "cut" { ".." } else { "=" };
+        cluster
+            .run(&format!("net {fault} {leader}{link}{node}"))
+            .await;
+        Self {
+            cluster,
+            leader,
+            node,
+            partition: partition.unwrap(),
+        }
+    }
+
+    /// Returns the error code.
+    async fn delete_within(&self, timeout: Duration) -> i16 {
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(vec![topic_name("orders")])
+            .with_timeout_ms(timeout.as_millis() as i32);
+        let connection = Connection::connect(self.cluster.kafka(self.leader), SOON)
+            .await
+            .unwrap();
+        connection
+            .call(request, timeout + SOON)
+            .await
+            .unwrap()
+            .responses[0]
+            .error_code
+    }
+
+    async fn is_acked(&self) -> bool {
+        let partition = ("orders", self.partition);
+        produce::one(self.cluster.kafka(self.node), partition, b"late", SOON)
+            .await
+            .is_ok()
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_topic_takes_no_record_behind_a_cut_or_reset_link() {
+    for fault in ["cut", "reset"] {
+        let stale = StaleNode::after(fault).await;
+        assert_eq!(stale.delete_within(2 * SOON).await, 0);
+        assert!(!stale.is_acked().await, "after a {fault}");
+    }
+}
+
+#[tokio::test]
+async fn a_topic_that_a_second_deletion_calls_unknown_takes_no_record() {
+    let stale = StaleNode::after("cut").await;
+    stale.delete_within(Duration::ZERO).await;
+    assert_eq!(stale.delete_within(SOON).await, UNKNOWN_TOPIC);
+    assert!(!stale.is_acked().await);
+}
+
+#[tokio::test]
+async fn a_deleted_topic_takes_no_record_after_its_name_was_used_again() {
+    let stale = StaleNode::after("cut").await;
+    stale.delete_within(Duration::ZERO).await;
+    stale
+        .cluster
+        .run("topic create orders --partitions 1 --replication-factor 3")
+        .await;
+    let is_acked = stale.is_acked().await;
+    stale.cluster.run("net heal").await;
+    let read = stale.cluster.run("consume orders --from-beginning").await;
+    assert!(!is_acked || read.to_string().contains("late"), "{read}");
+}
+
+#[tokio::test]
+async fn a_coordinator_behind_a_cut_link_knows_that_a_topic_is_new() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.run("topic create orders").await;
+    let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
+    let mut groups = ["a", "b", "c"].into_iter();
+    let (group, coordinator) = loop {
+        let group = groups.next().expect("each node coordinates one of them");
+        let find = async || {
+            offsets::coordinator(cluster.kafka(leader), group)
+                .await
+                .map_err(|why| why.to_string())
+        };
+        let found = until("the group has a coordinator", find).await;
+        if found.node != leader {
+            break (group, found);
+        }
+    };
+    let commit = async |offset| {
+        offsets::commit(coordinator.addr, group, "orders", offset)
+            .await
+            .map_err(|why| why.to_string())
+    };
+    let committed = async || {
+        let answer = offsets::committed(coordinator.addr, group, "orders", &[0]).await;
+        Ok(offsets_in(&answer.map_err(|why| why.to_string())?, "orders").unwrap()[&0])
+    };
+    until("the group commits", async || commit(7).await).await;
+    cluster
+        .run(&format!("net cut {leader}..{}", coordinator.node))
+        .await;
+    cluster.run("topic delete orders").await;
+    cluster.run("topic create orders").await;
+    let commit_at_once = until("the group commits", async || commit(3).await);
+    let (first, ()) = tokio::join!(until("the coordinator answers", committed), commit_at_once);
+    assert_ne!(first, Some(7));
+    cluster.run("net heal").await;
+    assert_eq!(until("the coordinator answers", committed).await, Some(3));
+}

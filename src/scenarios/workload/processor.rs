@@ -3,13 +3,16 @@
 //! Some transactions are aborted on purpose. In others, a new session with the same transactional id
 //! begins in the middle. The old one does not know that and goes on, as a client does whose process
 //! was paused: a *zombie*. Everything that it does from then on must fail. Once the load has stopped,
-//! the processor only commits.
+//! the processor only commits. It also commits a transaction that is slow: after an abort its group would
+//! wait for a second one, and that gap would not be the cluster's alone.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::sync::watch;
 
 use super::pace::LoadState;
+use super::route::ATTEMPT_TIMEOUT;
 use super::session::{Ending, OpenTransaction, ProcessorConfig, Session};
 use crate::client::transactions::TransactionProtocol;
 use crate::scenarios::history::Expectation;
@@ -71,8 +74,14 @@ impl Processor {
         let mut zombie: Option<(Session, OpenTransaction)> = None;
         let mut plans = PLAN.into_iter().cycle();
         while self.has_more(&mut session).await {
+            let began = Instant::now();
             let transaction = session.begin_transaction().await;
-            let ending = match plans.next() {
+            let plan = if self.is_slow(began) {
+                None
+            } else {
+                plans.next()
+            };
+            let ending = match plan {
                 Some(Plan::End(ending)) if !self.is_stopped() => ending,
                 Some(Plan::Replace) if !self.is_stopped() => {
                     let successor = self.begin_session().await;
@@ -92,6 +101,13 @@ impl Processor {
             }
         }
         haunt(zombie).await;
+    }
+
+    /// Whether the first write of a transaction took longer than a request may. An open transaction that the
+    /// scenario waits for is never slow.
+    fn is_slow(&self, began: Instant) -> bool {
+        let limit = self.config.context.recorder.timeout(ATTEMPT_TIMEOUT);
+        began.elapsed() > limit && *self.keep_open.borrow() == KeepOpen::No
     }
 
     /// Waits as long as the scenario wants an open transaction.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronik_dev::client::Connection;
-use chronik_dev::client::admin::topic_name;
+use chronik_dev::client::admin::{Admin, topic_name};
 use chronik_dev::client::group::offsets::committed as offsets_in;
 use chronik_dev::model::NodeId;
 use kafka_protocol::messages::DeleteTopicsRequest;
@@ -96,6 +96,25 @@ async fn a_deleted_topic_takes_no_record_after_its_name_was_used_again() {
     stale.cluster.run("net heal").await;
     let read = stale.cluster.run("consume orders --from-beginning").await;
     assert!(!is_acked || read.to_string().contains("late"), "{read}");
+}
+
+#[tokio::test]
+async fn a_node_with_old_metadata_deletes_a_topic_that_it_did_not_know() {
+    let StaleNode {
+        cluster,
+        leader,
+        node,
+        ..
+    } = StaleNode::after("cut").await;
+    cluster.run("topic create new").await;
+    let stale = Admin::connect(cluster.kafka(node), 2 * SOON).await.unwrap();
+    stale.delete_topic("new").await.unwrap();
+    until("the topic is gone", async || {
+        let view = cluster.view(leader).await?;
+        view.topic("new")
+            .map_or(Ok(()), |topic| Err(format!("{topic:?}")))
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -156,6 +156,23 @@ impl Cluster {
         }
     }
 
+    /// Repeats [`Self::confirm_metadata`] until it succeeds, for `timeout` but at least for a tick.
+    pub async fn confirm_metadata_within(&self, timeout: Duration) -> bool {
+        let (mut leaders, mut ticks) = (self.watch_leaders(), self.context.ticks.clone());
+        let confirmed = async {
+            while !self.confirm_metadata().await {
+                tokio::select! {
+                    Ok(()) = leaders.changed() => {}
+                    Ok(()) = ticks.changed() => {}
+                    else => return false,
+                }
+            }
+            true
+        };
+        let timeout = timeout.max(defaults::TICK_EVERY);
+        tokio::time::timeout(timeout, confirmed).await == Ok(true)
+    }
+
     /// Ends the fence if a read barrier succeeds.
     pub(super) async fn catch_up_with_metadata(&self) {
         if self.confirm_metadata().await {

@@ -1,5 +1,7 @@
 //! DeleteTopics (20): by name, and by id since version 6 (KIP-516).
 
+use std::time::Instant;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -31,11 +33,17 @@ pub async fn handle(
     request: &DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let requested = requested(version, request);
-    let mut found = find_all(&cx.cluster.image(), &requested);
-    // Another node may have just created the topic: read the latest metadata and look again.
-    if found.iter().any(is_unknown) && cx.cluster.read_barrier().await.is_ok() {
-        found = find_all(&cx.cluster.image(), &requested);
+    let (began, timeout) = (Instant::now(), bounded_timeout(request.timeout_ms));
+    // With old metadata, a name may be unknown or stand for a deleted topic.
+    if !cx.cluster.confirm_metadata_within(timeout).await {
+        let error = ApiError::new(
+            ResponseError::RequestTimedOut,
+            "this broker reaches no metadata leader",
+        );
+        let answers = vec![Err(error); requested.len()];
+        return respond(version, requested, answers);
     }
+    let found = find_all(&cx.cluster.image(), &requested);
     // An earlier request may have deleted the topic, and may have timed out.
     let is_named = |old: &TopicImage| {
         let is_same = |topic: &RequestedTopic| {
@@ -49,14 +57,23 @@ pub async fn handle(
     };
     cx.cluster.wait_until_closed(is_named).await;
     let ids = found.iter().flatten().copied().collect();
-    let timeout = bounded_timeout(request.timeout_ms);
+    let timeout = timeout.saturating_sub(began.elapsed());
     let mut deleted = cx.cluster.delete_topics(ids, timeout).await.into_iter();
-    let answers = found.into_iter().map(|one| {
+    let answers = found.into_iter().zip(&requested).map(|(one, topic)| {
         let id = one?;
-        let answer = deleted.next().expect("each topic has an answer");
-        answer.map(|()| id)
+        match deleted.next().expect("each topic has an answer") {
+            // Another request has deleted it meanwhile.
+            Err(error) if error.code == ResponseError::UnknownTopicId && topic.name.is_some() => {
+                Err(ApiError::new(
+                    ResponseError::UnknownTopicOrPartition,
+                    error.message,
+                ))
+            }
+            answer => answer.map(|()| id),
+        }
     });
-    respond(version, requested, answers.collect())
+    let answers = answers.collect();
+    respond(version, requested, answers)
 }
 
 fn requested(version: i16, request: &DeleteTopicsRequest) -> Vec<RequestedTopic> {
@@ -110,15 +127,6 @@ fn find(image: &MetadataImage, requested: &RequestedTopic) -> Result<TopicId, Ap
         return Err(ApiError::new(ResponseError::InvalidRequest, message));
     }
     Ok(topic.id)
-}
-
-fn is_unknown(found: &Result<TopicId, ApiError>) -> bool {
-    found.as_ref().is_err_and(|error| {
-        matches!(
-            error.code,
-            ResponseError::UnknownTopicOrPartition | ResponseError::UnknownTopicId
-        )
-    })
 }
 
 fn respond(

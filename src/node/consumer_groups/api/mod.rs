@@ -19,10 +19,18 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::coordinators::GroupCoordinators;
+use super::coordinators::{CoordinatorLookup, GroupCoordinators};
 use super::limits;
+use crate::node::partition::Partition;
 use crate::node::planted_bugs;
 use membership::ClientIdentity;
+
+#[derive(Debug, Clone, Copy)]
+enum MetadataState {
+    /// A read barrier has succeeded, or the request does not depend on topics.
+    Usable,
+    Unconfirmed,
+}
 
 impl GroupCoordinators {
     /// Handles TxnOffsetCommit. `verify` asks the transaction coordinator about this partition of
@@ -33,19 +41,40 @@ impl GroupCoordinators {
         request: TxnOffsetCommitRequest,
         verify: impl Future<Output = Result<(), ResponseError>>,
     ) -> TxnOffsetCommitResponse {
-        let confirmed = self.confirm_metadata().await;
-        let shard = confirmed.and_then(|()| self.hosted.coordinator_for(&request.group_id));
+        let metadata = self.confirm_metadata().await;
+        let shard = self.coordinator_with(metadata, &request.group_id);
         let image = self.hosted.cluster.image();
         transactional_offsets::commit(shard, &image, (version, request), verify).await
     }
 
+    /// The coordinator of a group.
+    ///
+    /// A node that stays the coordinator says that it is loading. After NOT_COORDINATOR from such a node,
+    /// librdkafka 2.16 never asks for its offsets again.
+    fn coordinator_with(
+        &self,
+        metadata: MetadataState,
+        group: &str,
+    ) -> CoordinatorLookup<Partition> {
+        let (shard, cluster) = (self.hosted.coordinator_for(group)?, &self.hosted.cluster);
+        let stays = || {
+            cluster.is_metadata_current() && self.hosted.leader_of(group) == Ok(cluster.spec().node)
+        };
+        match metadata {
+            MetadataState::Usable => Ok(shard),
+            MetadataState::Unconfirmed if stays() => Err(ResponseError::CoordinatorLoadInProgress),
+            MetadataState::Unconfirmed => Err(ResponseError::NotCoordinator),
+        }
+    }
+
     /// An offset belongs to the id of its topic. With old metadata, a coordinator would commit or return
     /// the offsets of a topic that was deleted and created again.
-    async fn confirm_metadata(&self) -> Result<(), ResponseError> {
-        let is_current = self.hosted.cluster.confirm_metadata().await;
-        is_current
-            .then_some(())
-            .ok_or(ResponseError::NotCoordinator)
+    async fn confirm_metadata(&self) -> MetadataState {
+        if self.hosted.cluster.confirm_metadata().await {
+            MetadataState::Usable
+        } else {
+            MetadataState::Unconfirmed
+        }
     }
 
     /// Handles a request of the group APIs. Returns `None` for any other request.
@@ -55,18 +84,17 @@ impl GroupCoordinators {
         (client_id, host): (&str, IpAddr),
         request: RequestKind,
     ) -> Option<ResponseKind> {
-        let confirmed = match request {
+        let metadata = match request {
             RequestKind::OffsetCommit(_) | RequestKind::OffsetFetch(_) => {
                 self.confirm_metadata().await
             }
-            _ => Ok(()),
+            _ => MetadataState::Usable,
         };
         let shard = |group: &str| {
-            confirmed?;
             if planted_bugs::is_coordinator_dead() {
                 return Err(ResponseError::CoordinatorLoadInProgress);
             }
-            self.hosted.coordinator_for(group)
+            self.coordinator_with(metadata, group)
         };
         let image = self.hosted.cluster.image();
         Some(match request {

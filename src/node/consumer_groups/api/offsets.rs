@@ -72,14 +72,17 @@ pub async fn commit<L: StateLog>(
     OffsetCommitResponse::default().with_topics(topics.collect())
 }
 
-/// The error code of one partition. A node that is not the coordinator may not know the topic yet, and
-/// UNKNOWN_TOPIC_OR_PARTITION would keep the client there.
+/// The error code of one partition. A node that cannot act as the coordinator may not know the topic yet.
 pub fn commit_code(
     checked: &Result<OffsetChange, ResponseError>,
     stored: Result<(), ResponseError>,
 ) -> i16 {
+    let is_unsure = matches!(
+        stored,
+        Err(ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress)
+    );
     match checked {
-        Err(error) if stored != Err(ResponseError::NotCoordinator) => error.code(),
+        Err(error) if !is_unsure => error.code(),
         _ => code(stored),
     }
 }

@@ -209,3 +209,42 @@ async fn a_third_node_tells_who_leads_now() {
     let healed = cluster.leader_other_than(Some(old), ORDERS, &[old]).await;
     assert_eq!(healed, new);
 }
+
+#[tokio::test]
+#[ignore = "hundreds of partitions slow down other tests; .ci/run runs it alone"]
+async fn a_restarted_follower_learns_what_is_committed_in_idle_partitions() {
+    // So many that the node opens the last ones after their leaders' first heartbeats.
+    const COUNT: u32 = 500;
+    let cluster = Cluster::up(Data::Kept).await;
+    cluster.create_topic("idle", COUNT).await;
+    let follower = NodeId(3);
+    let mut written = Vec::new();
+    for partition in (0..COUNT).step_by(25) {
+        let leader = cluster.leader("idle", partition).await;
+        if leader != follower {
+            produce::one(cluster.kafka(leader), ("idle", partition), b"last", SOON)
+                .await
+                .unwrap();
+            written.push(partition);
+        }
+    }
+    cluster.run(&format!("kill {follower}")).await;
+    cluster.run(&format!("start {follower}")).await;
+    until(
+        "the follower has each record below its high watermark",
+        async || {
+            let status = cluster.node_status(follower).await?;
+            let has_record = |partition: &u32| {
+                status
+                    .partitions
+                    .iter()
+                    .any(|it| it.partition == *partition && it.high_watermark == 1)
+            };
+            let late = written.iter().find(|partition| !has_record(partition));
+            late.map_or(Ok(()), |partition| {
+                Err(format!("not in partition {partition}"))
+            })
+        },
+    )
+    .await;
+}

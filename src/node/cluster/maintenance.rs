@@ -44,6 +44,7 @@ pub async fn run_node_maintenance(
             _ = tick.tick() => {
                 ticks.send_modify(|count| *count += 1);
                 cluster.context.gossip.announce_all();
+                cluster.repeat_commit_indexes().await;
                 if announcer.leads() {
                     cluster.replace_initialisers(&mut replacer);
                 } else {
@@ -78,6 +79,15 @@ impl Cluster {
             for group in self.groups.all() {
                 group.on_peer_reconnect(*peer).await;
             }
+        }
+    }
+
+    async fn repeat_commit_indexes(&self) {
+        let peers = self.context.peers.borrow().clone();
+        for group in self.groups.all() {
+            group
+                .repeat_commit_index(|node| peers.reaches(self.spec.node, node))
+                .await;
         }
     }
 

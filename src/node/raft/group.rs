@@ -24,7 +24,7 @@ use tokio::sync::{RwLock as AsyncRwLock, RwLockReadGuard, watch};
 use tokio_util::task::TaskTracker;
 
 use super::election_stats::{ElectionStats, LastCountedLeader};
-use super::network::PeerNetworkFactory;
+use super::network::{FailedAppends, PeerNetworkFactory};
 use super::state_machine::{Applier, ApplyResult, GroupStateMachine, NextSnapshotPosition};
 use super::store::RaftLogStore;
 use super::types::{self, CommittedLeaderId, EntryData, RPC_TIMEOUT, TypeConfig};
@@ -83,6 +83,7 @@ pub struct RaftGroup {
     elections: Arc<ElectionStats>,
     open: AsyncRwLock<AcceptsCalls>,
     links: Links,
+    failed_appends: FailedAppends,
     /// The last candidate that this node has voted for, the candidate's boot id, and the time of
     /// the vote.
     last_vote: Mutex<Option<(NodeId, BootId, Instant)>>,
@@ -147,7 +148,9 @@ impl RaftGroup {
         let next_snapshot = NextSnapshotPosition::default();
         let machine = GroupStateMachine::open(log.clone(), applier, Arc::clone(&next_snapshot))?;
         let store = RaftLogStore::new(log.clone());
+        let failed_appends = FailedAppends::default();
         let network = PeerNetworkFactory {
+            failed_appends: Arc::clone(&failed_appends),
             links: deps.links.clone(),
             group: id,
             log_end: store.end(),
@@ -172,6 +175,7 @@ impl RaftGroup {
             elections: Arc::clone(&deps.signals.elections),
             open: AsyncRwLock::new(AcceptsCalls::Yes),
             links: deps.links.clone(),
+            failed_appends,
             last_vote: Mutex::default(),
             pending_votes: TaskTracker::new(),
             installing: tokio::sync::Mutex::default(),

@@ -1,6 +1,8 @@
 //! Sends openraft's messages to peers, with one network object per group and peer.
 
+use std::collections::BTreeSet;
 use std::future::Future;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +21,7 @@ use tokio::sync::watch;
 
 use super::codec;
 use super::types::{LogId, RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
-use crate::model::GroupId;
+use crate::model::{GroupId, NodeId};
 use crate::node::link::{Channel, LinkError, Links, PeerMethod};
 use crate::node::metadata::MemberId;
 use crate::node::storage::GroupLog;
@@ -33,6 +35,9 @@ const COMMIT_LINGER: Duration = Duration::from_millis(2);
 /// copies compacted segments.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// The followers to which an append request has failed. They may lack the commit index.
+pub type FailedAppends = Arc<Mutex<BTreeSet<NodeId>>>;
+
 #[derive(Clone)]
 pub struct PeerNetworkFactory {
     pub links: Links,
@@ -40,6 +45,7 @@ pub struct PeerNetworkFactory {
     /// The last index of the group's log on this node.
     pub log_end: watch::Receiver<u64>,
     pub log: GroupLog,
+    pub failed_appends: FailedAppends,
 }
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
@@ -52,6 +58,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
             target: MemberId(target),
             log_end: self.log_end.clone(),
             log: self.log.clone(),
+            failed_appends: Arc::clone(&self.failed_appends),
         }
     }
 }
@@ -63,6 +70,20 @@ pub struct PeerNetwork {
     target: MemberId,
     log_end: watch::Receiver<u64>,
     log: GroupLog,
+    failed_appends: FailedAppends,
+}
+
+/// Adds the follower to [`FailedAppends`] when it is dropped, unless it was emptied. So a request also counts
+/// as failed if openraft gives it up.
+struct PendingAppend<'a>(Option<&'a PeerNetwork>);
+
+impl Drop for PendingAppend<'_> {
+    fn drop(&mut self) {
+        if let Some(network) = self.0 {
+            let mut failed = network.failed_appends.lock().expect("no holder panics");
+            failed.insert(network.target.node());
+        }
+    }
 }
 
 type Response<T> = Result<T, RPCError<TypeConfig>>;
@@ -133,11 +154,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Response<AppendEntriesResponse<TypeConfig>> {
-        self.call(
-            PeerMethod::Append,
-            codec::encode_append(self.target, &request),
-        )
-        .await
+        let payload = codec::encode_append(self.target, &request);
+        let mut append = PendingAppend(Some(&*self));
+        let response = self.call(PeerMethod::Append, payload).await?;
+        append.0.take();
+        Ok(response)
     }
 
     /// Sends the requests in order without waiting for responses, and returns the responses in

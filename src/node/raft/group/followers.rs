@@ -18,6 +18,19 @@ impl RaftGroup {
         }
     }
 
+    /// Sends the commit index again if a request to a follower has failed that is reachable now. A node that
+    /// restarts may open a group after the first heartbeat, and an idle group sends nothing else.
+    pub async fn repeat_commit_index(&self, is_reachable: impl Fn(NodeId) -> bool) {
+        let due = {
+            let mut failed = self.failed_appends.lock().expect("no holder panics");
+            failed.extract_if(.., |node| is_reachable(*node)).count()
+        };
+        if due > 0 && self.status().leads {
+            // This call fails only if the group is shutting down.
+            drop(self.raft.trigger().heartbeat().await);
+        }
+    }
+
     /// Sends entries again to a replica that has lost them. openraft permits this only after an
     /// explicit call, because the replica had acknowledged the entries.
     pub async fn resend(&self, peer: NodeId) {

@@ -176,8 +176,10 @@ impl RaftStateMachine<TypeConfig> for GroupStateMachine {
         self.restore(at, meta.clone(), data)
     }
 
+    /// openraft postpones a purge while a follower reads these entries, but sends the others the snapshot at once.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        match self.log.state().purged {
+        let requested = *self.next_snapshot.lock().expect("no holder panics");
+        match self.log.state().purged.max(requested) {
             Some(at) => snapshot_from(&self.log, at).await,
             None => Ok(None),
         }

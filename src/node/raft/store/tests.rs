@@ -160,6 +160,8 @@ async fn a_snapshot_of_a_sealed_segment_is_installed() {
     let mut builder = machine.get_snapshot_builder().await;
     let snapshot = builder.build_snapshot().await.unwrap();
     assert_eq!(snapshot.meta.last_log_id, Some(sealed));
+    let before_the_purge = machine.get_current_snapshot().await.unwrap();
+    assert_eq!(before_the_purge.unwrap().meta, snapshot.meta);
     store.purge(sealed).await.unwrap();
     let mut helper = StorageHelper::new(&mut store, &mut machine).with_id(1);
     let initial = helper.get_initial_state().await.unwrap();

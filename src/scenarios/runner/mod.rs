@@ -314,8 +314,22 @@ async fn keep_files(
 /// Adds the settings that the scenario needs, except those that the user has set.
 fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
     let mut plan = plan.clone();
-    for (key, value) in scenario.settings() {
-        if plan.settings.iter().all(|(known, _)| known != *key) {
+    // With three replicas, a minority of five nodes may have the majority of a group's partition.
+    let isolates_minority = matches!(
+        scenario,
+        Scenario::NetworkPartition | Scenario::SearchAfterFailover
+    );
+    let replicas = match plan.target {
+        Target::Fresh(nodes @ 5..) if isolates_minority && plan.engine.is_own() => {
+            Some(nodes.to_string())
+        }
+        _ => None,
+    };
+    let replicas = replicas
+        .as_deref()
+        .map(|count| ("default.replication.factor", count));
+    for (key, value) in scenario.settings().iter().copied().chain(replicas) {
+        if plan.settings.iter().all(|(known, _)| known != key) {
             let set = plan.settings.set(key, value);
             set.expect("a scenario's own settings are valid");
         }

@@ -50,6 +50,7 @@ impl PeerHandler for PeerRequestRouter {
             | PeerMethod::Await
             | PeerMethod::Repair
             | PeerMethod::CanLead
+            | PeerMethod::ForwardReadIndex
             | PeerMethod::Quorum
             | PeerMethod::Elect => {
                 let mut started = self.cluster.subscribe();

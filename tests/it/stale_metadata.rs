@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronik_dev::client::Connection;
-use chronik_dev::client::admin::{Admin, topic_name};
+use chronik_dev::client::admin::{Admin, Coordinator, topic_name};
 use chronik_dev::client::group::offsets::committed as offsets_in;
 use chronik_dev::model::NodeId;
 use kafka_protocol::messages::DeleteTopicsRequest;
@@ -117,14 +117,9 @@ async fn a_node_with_old_metadata_deletes_a_topic_that_it_did_not_know() {
     .await;
 }
 
-#[tokio::test]
-async fn a_coordinator_behind_a_cut_link_knows_that_a_topic_is_new() {
-    let cluster = Cluster::up(Data::Ephemeral).await;
-    cluster.run("topic create orders").await;
-    let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
-    let mut groups = ["a", "b", "c"].into_iter();
-    let (group, coordinator) = loop {
-        let group = groups.next().expect("each node coordinates one of them");
+/// A group whose coordinator is not the metadata leader.
+async fn group_on_other_node(cluster: &Cluster, leader: NodeId) -> (&'static str, Coordinator) {
+    for group in ["a", "b", "c"] {
         let find = async || {
             offsets::coordinator(cluster.kafka(leader), group)
                 .await
@@ -132,9 +127,38 @@ async fn a_coordinator_behind_a_cut_link_knows_that_a_topic_is_new() {
         };
         let found = until("the group has a coordinator", find).await;
         if found.node != leader {
-            break (group, found);
+            return (group, found);
         }
-    };
+    }
+    panic!("each node coordinates one of the groups");
+}
+
+#[tokio::test]
+async fn a_coordinator_without_a_link_to_the_metadata_leader_commits_at_the_first_attempt() {
+    for (fault, link) in [("cut", ".."), ("reset", "=")] {
+        let cluster = Cluster::up(Data::Ephemeral).await;
+        cluster.run("topic create orders").await;
+        let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
+        let (group, coordinator) = group_on_other_node(&cluster, leader).await;
+        let commit = async |offset| {
+            offsets::commit(coordinator.addr, group, "orders", offset)
+                .await
+                .map_err(|why| why.to_string())
+        };
+        until("the group commits", async || commit(7).await).await;
+        cluster
+            .run(&format!("net {fault} {leader}{link}{}", coordinator.node))
+            .await;
+        assert_eq!(commit(8).await, Ok(()), "after a {fault}");
+    }
+}
+
+#[tokio::test]
+async fn a_coordinator_behind_a_cut_link_knows_that_a_topic_is_new() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.run("topic create orders").await;
+    let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
+    let (group, coordinator) = group_on_other_node(&cluster, leader).await;
     let commit = async |offset| {
         offsets::commit(coordinator.addr, group, "orders", offset)
             .await

@@ -135,6 +135,10 @@ impl Cluster {
     /// other nodes.
     pub async fn read_barrier(&self) -> Result<(), ResponseError> {
         let index = self.metadata_read_index().await?;
+        self.wait_until_applied(index).await
+    }
+
+    pub(super) async fn wait_until_applied(&self, index: u64) -> Result<(), ResponseError> {
         let mut images = self.watch_image();
         let applied = images.wait_for(|image| image.applied >= index);
         match tokio::time::timeout(PROPOSE_TIMEOUT, applied).await {
@@ -154,10 +158,15 @@ impl Cluster {
                 .await;
             return index.map_err(|_| ResponseError::NotController);
         }
-        let method = PeerMethod::ReadIndex;
-        let response = self
-            .call(leader, method, Bytes::new(), PROPOSE_TIMEOUT)
-            .await;
+        self.ask_read_index(leader, PeerMethod::ReadIndex).await
+    }
+
+    pub(super) async fn ask_read_index(
+        &self,
+        node: NodeId,
+        method: PeerMethod,
+    ) -> Result<u64, ResponseError> {
+        let response = self.call(node, method, Bytes::new(), PROPOSE_TIMEOUT).await;
         let index = response
             .ok()
             .and_then(|bytes| bytes.as_ref().try_into().ok());

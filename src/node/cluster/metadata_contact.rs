@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
+use kafka_protocol::ResponseError;
 use tokio::time::timeout_at;
 
 use super::Cluster;
@@ -148,11 +149,52 @@ impl Cluster {
         let Some(leader) = self.controller() else {
             return false;
         };
+        self.while_reaching(leader, self.read_barrier())
+            .await
+            .is_some()
+    }
+
+    /// Whether a read barrier succeeds with a read index that a peer gets from the metadata leader. It serves one
+    /// request and does not end a fence, because this node still gets no changes.
+    pub async fn confirm_metadata_through_peer(&self) -> bool {
+        let Some(peer) = self.peer_with_controller() else {
+            return false;
+        };
+        let barrier = async {
+            let index = self.ask_read_index(peer, PeerMethod::ForwardReadIndex);
+            self.wait_until_applied(index.await?).await
+        };
+        self.while_reaching(peer, barrier).await.is_some()
+    }
+
+    /// The read index for a peer that does not reach the metadata leader.
+    pub(super) async fn forward_read_index(&self) -> Option<u64> {
+        self.while_reaching(self.controller()?, self.metadata_read_index())
+            .await
+    }
+
+    /// A peer that reaches both this node and the last known metadata leader.
+    fn peer_with_controller(&self) -> Option<NodeId> {
+        let leader = self.context.leaders.get(GroupId::METADATA)?.leader?;
+        let table = self.context.peers.borrow();
+        let mut others = table.peers.iter().filter(|(node, _)| **node != leader);
+        let (node, _) = others.find(|(node, peer)| {
+            table.reaches(self.spec.node, **node) && peer.reaches.contains(&leader)
+        })?;
+        Some(*node)
+    }
+
+    /// The result of `work`. `None` if it fails, or as soon as `node` is out of reach.
+    async fn while_reaching<T>(
+        &self,
+        node: NodeId,
+        work: impl Future<Output = Result<T, ResponseError>>,
+    ) -> Option<T> {
         let mut peers = self.context.peers.clone();
         tokio::select! {
             biased;
-            _ = peers.wait_for(|peers| !peers.reaches(self.spec.node, leader)) => false,
-            passed = self.read_barrier() => passed.is_ok(),
+            _ = peers.wait_for(|peers| !peers.reaches(self.spec.node, node)) => None,
+            result = work => result.ok(),
         }
     }
 

@@ -37,6 +37,7 @@ pub async fn handle_request(
         PeerMethod::Await => wait_for_update(&cluster, &payload).await,
         PeerMethod::Repair => cluster.answer_recovery(from, &payload).await,
         PeerMethod::CanLead => can_lead(&cluster),
+        PeerMethod::ForwardReadIndex => forward_read_index(&cluster).await,
         PeerMethod::Quorum => describe_quorum(&cluster),
         PeerMethod::Elect => hand_over(&cluster, &payload).await,
         _ => Err("not a request to the node".to_owned()),
@@ -58,6 +59,12 @@ fn can_lead(cluster: &Cluster) -> Result<Bytes, String> {
         return Err("a replica on this node recovers".to_owned());
     }
     Ok(Bytes::new())
+}
+
+async fn forward_read_index(cluster: &Cluster) -> Result<Bytes, String> {
+    let index = cluster.forward_read_index().await;
+    let index = index.ok_or("this node gets no read index from the metadata leader")?;
+    Ok(Bytes::copy_from_slice(&index.to_be_bytes()))
 }
 
 fn describe_quorum(cluster: &Cluster) -> Result<Bytes, String> {

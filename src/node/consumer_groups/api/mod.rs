@@ -69,8 +69,11 @@ impl GroupCoordinators {
 
     /// An offset belongs to the id of its topic. With old metadata, a coordinator would commit or return
     /// the offsets of a topic that was deleted and created again.
+    ///
+    /// One broken link must not make clients retry: if the coordinator changes meanwhile, librdkafka stalls.
     async fn confirm_metadata(&self) -> MetadataState {
-        if self.hosted.cluster.confirm_metadata().await {
+        let cluster = &self.hosted.cluster;
+        if cluster.confirm_metadata().await || cluster.confirm_metadata_through_peer().await {
             MetadataState::Usable
         } else {
             MetadataState::Unconfirmed

@@ -13,8 +13,10 @@ use crate::model::{BootId, ClusterId, GroupId, NodePorts, NodeSpec, Settings, Sy
 use crate::node::leadership::GossipSender;
 use crate::node::link::{Links, PeerHandler, PeerMethod};
 use crate::node::metadata::MemberId;
-use crate::node::raft::{GroupDeps, GroupEvents, GroupMembership, LogLoss, ReplicaNodes};
-use crate::node::storage::{LogKind, Storage, StorageOptions};
+use crate::node::raft::{
+    GroupDeps, GroupEvents, GroupMembership, LogLoss, MembershipChange, ReplicaNodes,
+};
+use crate::node::storage::{LogKind, Storage, StorageOptions, encode_clock};
 use crate::protocol::records::{BatchBuilder, TransactionResult, records};
 
 const ME: NodeId = NodeId(1);
@@ -237,6 +239,39 @@ async fn readers_see_a_transaction_when_it_is_committed() {
     assert_eq!(node.partition.offsets().last_stable, 5);
     assert_eq!(node.committed().await, ["0", "1"]);
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_leader_shuts_down_while_its_own_entry_cannot_be_committed() {
+    let directory = directory();
+    let node = SingleReplica::start(directory.path()).await;
+    let group = Arc::clone(node.partition.raft());
+    let term = group.status().term;
+    let absent = MemberId::new(NodeId(2), 0);
+    for change in [
+        MembershipChange::AddLearners([absent].into()),
+        MembershipChange::SetVoters([group.member(), absent].into()),
+    ] {
+        let members = group.committed_members(term).await.unwrap();
+        let changed = group.change_members(&members, &change, term);
+        let is_joint = wait_until(&group, || group.members().is_joint);
+        tokio::select! {
+            changed = changed => changed.unwrap(),
+            () = is_joint => {}
+        }
+    }
+    let before = group.log().state().last;
+    group.propose_in_task(encode_clock(1), term);
+    wait_until(&group, || group.log().state().last > before).await;
+
+    let stopped = tokio::time::timeout(WAIT, node.stop()).await;
+    assert!(stopped.is_ok(), "the shutdown waits for the commit");
+}
+
+async fn wait_until(group: &RaftGroup, holds: impl Fn() -> bool) {
+    let mut progress = group.watch_progress();
+    let waited = async { while !holds() && progress.changed().await {} };
+    tokio::time::timeout(WAIT, waited).await.unwrap();
 }
 
 #[tokio::test]

@@ -280,10 +280,12 @@ impl RaftGroup {
     pub fn propose_in_task(self: &Arc<Self>, data: Bytes, term: u64) {
         let group = Arc::clone(self);
         self.spawn(async move {
-            let Some(_guard) = group.begin_call().await else {
+            let Some(guard) = group.begin_call().await else {
                 return;
             };
-            if let Ok(commit) = group.propose(data, term).await {
+            let proposed = group.propose(data, term).await;
+            drop(guard);
+            if let Ok(commit) = proposed {
                 drop(commit.await);
             }
         });
@@ -295,6 +297,9 @@ impl RaftGroup {
     /// The guard prevents a panic in openraft. After the end of openraft's main task, the first
     /// call joins that task; if this call is cancelled, the next one panics. So
     /// [`RaftGroup::shutdown`] waits for all guards before it ends the task.
+    ///
+    /// Never hold the guard while waiting for a commit. After a topic is deleted, the followers may stop
+    /// first. The leader would then wait for ever, and its node would start and stop no other replica.
     pub async fn begin_call(&self) -> Option<CallGuard<'_>> {
         let open = self.open.read().await;
         (*open == AcceptsCalls::Yes).then_some(CallGuard { _held: open })

@@ -1,9 +1,12 @@
 //! READY counts only ready nodes, and client commands work while a minority of the nodes is down.
 
+use std::net::TcpStream;
+
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::user::{User, pids, talk};
+use crate::wait::until;
 
 #[test]
 fn up_starts_dead_nodes_and_resumes_paused_ones() {
@@ -48,6 +51,44 @@ fn an_isolated_node_is_not_counted_as_ready() {
     user.fails(&["up", "-d"], 3, "net heal");
 }
 
+#[tokio::test]
+async fn a_starting_node_accepts_clients_while_it_waits_for_a_leader_of_another_partition() {
+    let user = User::new();
+    user.up(&["--nodes", "5"]);
+    user.ok(&[
+        "topic",
+        "create",
+        "orders",
+        "--partitions",
+        "1",
+        "--replication-factor",
+        "3",
+    ]);
+    let topic = user.data(&["topic", "describe", "orders"]);
+    assert_eq!(
+        topic["partitions"][0]["replicas"],
+        serde_json::json!([1, 2, 3])
+    );
+    user.ok(&["net", "cut", "2..3"]);
+    // Node 5 then needs both other replicas for a majority, so it knows that they run.
+    user.ok(&["kill", "1,4,5"]);
+    let _start = user.spawn(&["start", "5"]);
+
+    let node = || user.data(&["status"])["nodes"][4].take();
+    let address = format!("127.0.0.1:{}", node()["ports"]["kafka"]);
+    let connect = async || TcpStream::connect(&address).map_err(|error| error.to_string());
+    until("the Kafka port is open", connect).await;
+    assert_eq!(node()["waiting_for"], "a leader of orders/0");
+
+    user.ok(&["net", "heal"]);
+    until("the node is ready", async || match node() {
+        node if node["state"] == "ready" => Ok(()),
+        node => Err(node.to_string()),
+    })
+    .await;
+    user.ok(&["topic", "describe", "orders", "--bootstrap", &address]);
+}
+
 #[test]
 fn every_client_command_works_while_the_first_node_is_paused_or_down() {
     let user = User::new();
@@ -90,7 +131,7 @@ async fn a_node_that_another_program_stops_counts_as_paused() {
     let node = Pid::from_raw(pids(&user.up(&["--nodes", "1"]))[0]);
     for (signal, is_paused) in [(Signal::SIGSTOP, true), (Signal::SIGCONT, false)] {
         kill(node, signal).unwrap();
-        crate::wait::until("the status follows the process", async || {
+        until("the status follows the process", async || {
             let state = user.data(&["status"])["nodes"][0]["state"].clone();
             ((state == "paused") == is_paused)
                 .then_some(())

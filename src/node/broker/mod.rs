@@ -73,9 +73,10 @@ impl Broker {
         let shutdown = CancellationToken::new();
         let serving = async {
             let port = self.cluster.spec().ports.kafka;
-            let opening = open.wait_for(|open| *open);
+            // The value's read lock must not be held while serving: it would block the sender's thread.
+            let opening = async { open.wait_for(|open| *open).await.map(drop) };
             match shutdown.run_until_cancelled(opening).await {
-                Some(Ok(_)) => match ports::bind_loopback(port) {
+                Some(Ok(())) => match ports::bind_loopback(port) {
                     Ok(listeners) => {
                         opened.send_replace(true);
                         self.serve(listeners, shutdown.clone()).await

@@ -17,6 +17,9 @@ const READ_INDEX_RETRY: Duration = Duration::from_millis(20);
 /// leaders. Elections take milliseconds, but a busy machine with a thousand partitions needs
 /// seconds.
 const LEADERS_WITHIN: Duration = Duration::from_secs(10);
+/// The Kafka port opens after this part of that wait, because the node may already lead other
+/// partitions, whose clients need it.
+const PORT_WITHIN: Duration = Duration::from_millis(200);
 
 /// The response of `/health/ready`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,17 +52,16 @@ pub struct LeaderlessPartition {
     pub voters: usize,
 }
 
-/// Lets the broker open the Kafka port once the node is ready.
+/// Lets the broker open the Kafka port once the node is ready, or waits only for leaders of partitions.
 pub struct KafkaPortGate {
-    /// Set to true once the node is ready: tells the broker to open the Kafka port.
+    /// Tells the broker to open the Kafka port.
     pub open: watch::Sender<bool>,
     /// Set to true by the broker when the Kafka port is open.
     pub opened: watch::Receiver<bool>,
 }
 
 /// Reports the progress of the node's start to the parent process: links, metadata leader and
-/// applied index. Opens the Kafka port when the node is ready. Keeps `ready` up to date until the
-/// node shuts down.
+/// applied index. Opens the Kafka port. Keeps `ready` up to date until the node shuts down.
 pub async fn run_readiness(
     cluster: Cluster,
     mut port: KafkaPortGate,
@@ -69,7 +71,7 @@ pub async fn run_readiness(
     let mut leaders = cluster.watch_leaders();
     let mut image = cluster.watch_image();
     let mut is_current = cluster.context.is_metadata_current.subscribe();
-    let mut leaders_by = None;
+    let (mut waits_since, mut was_ready) = (None, false);
     let mut last_report = LastReport::default();
     loop {
         last_report.update(&cluster);
@@ -83,17 +85,21 @@ pub async fn run_readiness(
         let caught_up = *is_current.borrow_and_update();
         let now = match cluster.waits_for() {
             Some(reason) => {
-                leaders_by = None;
+                waits_since = None;
                 reason
             }
             None if !caught_up => Readiness::NotReady(cluster.waits_for_metadata()),
             None if *ready.borrow() == Readiness::Ready => Readiness::Ready,
             None => {
-                let until = *leaders_by.get_or_insert_with(|| Instant::now() + LEADERS_WITHIN);
-                cluster.waits_for_leaders(until)
+                let since = *waits_since.get_or_insert_with(Instant::now);
+                if since.elapsed() >= PORT_WITHIN {
+                    port.open.send_replace(true);
+                }
+                cluster.waits_for_leaders(since + LEADERS_WITHIN)
             }
         };
-        if now == Readiness::Ready && !*port.opened.borrow() {
+        if now == Readiness::Ready && !was_ready {
+            was_ready = true;
             port.open.send_replace(true);
             // An error means that the node exits, for example because the port cannot be bound.
             if port.opened.wait_for(|opened| *opened).await.is_err() {

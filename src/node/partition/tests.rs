@@ -248,30 +248,29 @@ async fn a_leader_shuts_down_while_its_own_entry_cannot_be_committed() {
     let group = Arc::clone(node.partition.raft());
     let term = group.status().term;
     let absent = MemberId::new(NodeId(2), 0);
-    for change in [
-        MembershipChange::AddLearners([absent].into()),
-        MembershipChange::SetVoters([group.member(), absent].into()),
-    ] {
-        let members = group.committed_members(term).await.unwrap();
-        let changed = group.change_members(&members, &change, term);
-        let is_joint = wait_until(&group, || group.members().is_joint);
-        tokio::select! {
-            changed = changed => changed.unwrap(),
-            () = is_joint => {}
-        }
-    }
-    let before = group.log().state().last;
+    let members = group.committed_members(term).await.unwrap();
+    let add = MembershipChange::AddLearners([absent].into());
+    group.change_members(&members, &add, term).await.unwrap();
+    let members = group.committed_members(term).await.unwrap();
+    let last_index = || group.log().state().last.unwrap().index;
+    let before = last_index();
+
+    // Both tasks run before openraft's, so the entry is still uncommitted when the absent node becomes a
+    // voter. In the other order, openraft would reject the entry.
     group.propose_in_task(encode_clock(1), term);
-    wait_until(&group, || group.log().state().last > before).await;
+    let promote = MembershipChange::SetVoters([group.member(), absent].into());
+    let changing = Arc::clone(&group);
+    group.spawn(async move { drop(changing.change_members(&members, &promote, term).await) });
+    let appended = async {
+        while last_index() < before + 2 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(WAIT, appended).await.unwrap();
 
     let stopped = tokio::time::timeout(WAIT, node.stop()).await;
     assert!(stopped.is_ok(), "the shutdown waits for the commit");
-}
-
-async fn wait_until(group: &RaftGroup, holds: impl Fn() -> bool) {
-    let mut progress = group.watch_progress();
-    let waited = async { while !holds() && progress.changed().await {} };
-    tokio::time::timeout(WAIT, waited).await.unwrap();
+    assert_eq!(group.committed(), before);
 }
 
 #[tokio::test]

@@ -190,11 +190,13 @@ fn limit(history: &History, limits: GapLimits, span: &ClientSpan, gap: &Range<Mi
 }
 
 /// The session timeout of a lost member, if the coordinator may have waited for it in this gap. A
-/// member of an earlier load holds up the first rebalance of the next one.
+/// member of an earlier load holds up the first rebalance of the next one. A group is named after its
+/// topic, so it keeps its members when the topic is created again.
 fn wait_for_lost_member(history: &History, span: &ClientSpan, gap: &Range<Micros>) -> Duration {
+    let name = |topic| history.name_of(TopicPartition(topic, 0));
     let lost = history.lost_members.iter().filter(|lost| {
         let is_first_rebalance = lost.at <= span.began && !was_served(history, span, gap.start);
-        lost.topic == span.partition.0
+        name(lost.topic) == name(span.partition.0)
             && lost.at < gap.end
             && (is_first_rebalance || gap.start.since(lost.at) <= lost.session_timeout.duration())
     });

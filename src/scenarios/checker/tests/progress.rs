@@ -10,7 +10,7 @@ use crate::scenarios::checker::{InvariantReport, check_history};
 use crate::scenarios::history::{
     ClientId, ClientKind, ClientSpan, CommitOutcome, DelaySource, EndReason, Event, FaultBegan,
     FaultEnded, FaultId, FaultKind, GapException, GapLimits, History, LoadClient, MachineDelay,
-    MemberLost, Micros, NodeChange, NodeEvent, ProduceAttempt, ProduceOutcome, StableRead,
+    MemberLost, Micros, NodeChange, NodeEvent, ProduceAttempt, ProduceOutcome, StableRead, Topic,
     Transaction, TransactionOutcome, ValueId, ValueRange,
 };
 
@@ -173,6 +173,17 @@ fn a_group_gets_its_session_timeout_only_for_a_lost_member() {
     assert_eq!(result(late(8_000).event(member(0))), Passed);
     assert_eq!(result(late(8_000).event(member(1))), Failed);
     assert_eq!(result(late(8_500).event(member(0))), Failed);
+
+    let with_topic = |name: &str| {
+        late(8_000).event(Event::Topic(Topic {
+            at: ms(0),
+            name: name.to_owned(),
+            partitions: vec![NODES.into()],
+            moves: false,
+        }))
+    };
+    assert_eq!(result(with_topic("t").event(member(1))), Passed);
+    assert_eq!(result(with_topic("other").event(member(1))), Failed);
 }
 
 #[test]

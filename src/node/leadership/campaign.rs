@@ -108,8 +108,10 @@ pub struct Campaign {
     /// voter with a longer log should campaign.
     hold_until: Option<Instant>,
     due_at: Option<Instant>,
-    /// The number of elections since the group lost its leader.
+    /// The number of elections since the group lost its leader or a voter returned.
     elections: u32,
+    /// The voters that this node reached when it last checked the group.
+    reached: BTreeSet<NodeId>,
     /// Until this time, this node's last campaign may still succeed.
     pending_until: Option<Instant>,
     /// The highest term in which this node has campaigned or waited for another candidate.
@@ -126,6 +128,7 @@ impl Campaign {
             hold_until: None,
             due_at: None,
             elections: 0,
+            reached: BTreeSet::new(),
             pending_until: None,
             term: 0,
         }
@@ -142,6 +145,19 @@ impl Campaign {
             let pause = self.pause(jitter);
             self.repeat_exchange(now + pause);
         }
+    }
+
+    /// Starts the pauses between elections anew if a voter has returned. The earlier elections may
+    /// have failed for want of its vote, and it waits for this node if its own log is shorter.
+    pub fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
+        let reached = view.reached();
+        if self.elections > 0 && !reached.is_subset(&self.reached) {
+            self.elections = 0;
+            let latest = now + RETRY;
+            self.hold_until = self.hold_until.map(|until| until.min(latest));
+            self.decide_at = self.decide_at.map(|at| at.min(latest + POSITION_TIMEOUT));
+        }
+        self.reached = reached;
     }
 
     /// Returns how long this node waits after an election in which it or another node was the

@@ -177,6 +177,7 @@ impl ElectionTask {
             let campaign = self.campaign(id, now);
             campaign.delay(now, &view, delay);
             campaign.start_exchange(now, &view);
+            campaign.observe_voters(now, &view);
             campaign.back_off(status.term, confirmed_term, now, rand::random());
             campaign.decide(now, &view, end, rand::random());
             if campaign.due(now) {

@@ -224,6 +224,24 @@ fn each_further_campaign_waits_longer_up_to_a_limit() {
 }
 
 #[test]
+fn the_pauses_start_anew_when_a_voter_returns() {
+    let now = Instant::now();
+    let without = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
+    let with = table(&[(1, peer(true, &[1, 2, 3])), (3, peer(true, &[1, 2, 3]))]);
+    let mut campaign = opened(now);
+    for term in 2..6 {
+        campaign.observe_voters(now, &view(2, &without, 1));
+        campaign.count_attempt(term, now, 0.0);
+    }
+    assert_eq!(campaign.wake_at(), now + RETRY * 8 + POSITION_TIMEOUT);
+    campaign.observe_voters(now, &view(2, &with, 1));
+    assert_eq!(campaign.wake_at(), now + RETRY + POSITION_TIMEOUT);
+    assert_eq!(campaign.count_attempt(6, now, 0.0), RETRY);
+    campaign.observe_voters(now, &view(2, &without, 1));
+    assert_eq!(campaign.count_attempt(7, now, 0.0), RETRY * 2);
+}
+
+#[test]
 fn each_election_of_another_node_is_given_more_time() {
     let mut now = Instant::now();
     let mut campaign = opened(now);

@@ -4,8 +4,9 @@
 //! campaign would depose the new leader. The voters that elected this leader prevent that: they do
 //! not support the campaign.
 //!
-//! Nor does a voter support a candidate whose log is shorter than its own (Ongaro's dissertation, 9.6).
-//! That candidate cannot get its vote, but would raise the term that the others have to exceed.
+//! Nor does a voter support a candidate whose log is shorter than its own (Ongaro's dissertation, 9.6),
+//! or than the log that it may have lost. That candidate cannot get its vote, but would raise the term
+//! that the others have to exceed.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -108,7 +109,7 @@ impl RaftGroup {
 
     pub fn handle_pre_vote(&self, request: Bytes) -> io::Result<Bytes> {
         let (candidate, end): (u64, Option<LogPosition>) = codec::decode(request)?;
-        let is_up_to_date = end >= self.log().state().last;
+        let is_up_to_date = end >= self.log().state().last && self.recovery().allows_vote(end);
         Ok(codec::encode(
             &(is_up_to_date && self.supports(NodeId(candidate))),
         ))
@@ -181,5 +182,17 @@ mod tests {
         depose(group).await;
         assert!(supports_log(group, end));
         assert!(!supports_log(group, None));
+    }
+
+    #[tokio::test]
+    async fn a_voter_that_lost_entries_supports_only_a_candidate_that_has_them() {
+        let directory = directory();
+        let node = SingleReplica::start(directory.path()).await;
+        let group = node.partition.raft();
+        depose(group).await;
+        let lost = Some(LogPosition { term: 4, index: 90 });
+        group.recover(0, lost).await.unwrap();
+        assert!(!supports_log(group, group.log().state().last));
+        assert!(supports_log(group, lost));
     }
 }

@@ -51,4 +51,5 @@ mod transactions;
 mod user;
 mod verify;
 mod wait;
+mod waiting_clients;
 mod words;

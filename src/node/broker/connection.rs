@@ -218,7 +218,8 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
                 Ok(())
             }
             () = self.memory.reserved(), if matches!(self.memory, MemoryRequest::Waiting(_)) => {
-                self.timers.frame_since = Some(Instant::now());
+                self.timers.active = Instant::now();
+                self.timers.frame_since = Some(self.timers.active);
                 Ok(())
             }
             read = self.frames.fill(&mut self.reader), if reading == ReadInterest::Wanted => {
@@ -296,7 +297,9 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
     /// the memory.
     fn reserve_memory(&mut self, size: usize) -> bool {
         if let MemoryRequest::None = self.memory {
-            let budget = &self.shared.budget;
+            let (budget, limits) = (&self.shared.budget, &self.shared.limits);
+            let is_small = size <= limits.small_request_bytes && self.in_flight.is_empty();
+            let size = if is_small { 0 } else { size };
             self.memory = match budget.try_take(size) {
                 Some(memory) => MemoryRequest::Reserved(memory),
                 None => MemoryRequest::Waiting(Box::pin(budget.clone().take(size))),
@@ -341,9 +344,19 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         self.timers.ending_since = Some(Instant::now());
     }
 
+    /// The memory that stays reserved until the client reads a response or finishes a frame.
+    fn memory_held_by_client(&self) -> impl Iterator<Item = &MemoryPermit> {
+        let frame = match (&self.memory, self.frames.frame_size()) {
+            (MemoryRequest::Reserved(memory), Ok(Some(size))) => {
+                self.frames.peek(size).is_none().then_some(memory)
+            }
+            _ => None,
+        };
+        self.responses.memory().chain(frame)
+    }
+
     /// The next deadline, and the reason for closing the connection if it is missed. While requests
-    /// run, only two deadlines apply: one for the client to read responses, and one for the
-    /// requests to finish after the connection began to close.
+    /// run, the connection is not idle, and its next frame may take any time unless memory is scarce.
     fn deadline(&self) -> Option<(Instant, &'static str)> {
         let (timers, limits) = (&self.timers, &self.shared.limits);
         let is_quiet = self.in_flight.is_empty();
@@ -352,7 +365,13 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         let frame = |since| (since + limits.frame_deadline, "a frame was incomplete");
         let write = |since| (since + limits.write_deadline, "responses were not read");
         let drain = |since| (since + limits.drain, "requests did not finish");
+        let stall = (
+            timers.active + limits.stall_deadline,
+            "the client stalled while memory was scarce",
+        );
+        let is_scarce = self.memory_held_by_client().any(MemoryPermit::is_scarce);
         [
+            is_scarce.then_some(stall),
             (!self.has_valid_request).then_some((first, "no valid request")),
             timers
                 .frame_since
@@ -367,8 +386,16 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         .min_by_key(|(at, _)| *at)
     }
 
+    /// When to check the deadlines. Memory can become scarce without an event on this connection.
+    fn next_check(&self) -> Option<Instant> {
+        let held = self.memory_held_by_client().next();
+        let stall = held.map(|_| Instant::now() + self.shared.limits.stall_deadline);
+        let deadline = self.deadline().map(|(at, _)| at);
+        deadline.into_iter().chain(stall).min()
+    }
+
     fn advance_timer(&self, timer: &mut Pin<Box<Sleep>>) {
-        if let Some((at, _)) = self.deadline()
+        if let Some(at) = self.next_check()
             && at < timer.deadline()
         {
             timer.as_mut().reset(at);
@@ -377,11 +404,11 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
 
     fn check_deadlines(&self, timer: &mut Pin<Box<Sleep>>) -> Result<(), CloseReason> {
         let now = Instant::now();
-        match self.deadline() {
-            Some((at, what)) if at <= now => return Err(CloseReason::Late(what)),
-            Some((at, _)) => timer.as_mut().reset(at),
-            None => timer.as_mut().reset(now + self.shared.limits.idle),
+        if let Some((_, what)) = self.deadline().filter(|(at, _)| *at <= now) {
+            return Err(CloseReason::Late(what));
         }
+        let at = self.next_check().unwrap_or(now + self.shared.limits.idle);
+        timer.as_mut().reset(at);
         Ok(())
     }
 }

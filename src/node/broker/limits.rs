@@ -10,6 +10,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::model::{Settings, defaults};
 
+/// A response gets at most one of this many parts of the free memory. So clients that are slow to
+/// read never hold all of it: at last their responses fit into the sockets' buffers.
+const SHARES: usize = 4;
+/// Memory is scarce when less than one of this many parts of a budget is free. For responses, that
+/// is when a share falls below 1 MiB, which clients fetch from one partition by default.
+const SCARCE_BELOW: usize = 32;
+
 #[derive(Debug, Clone)]
 pub struct Limits {
     /// Maximum number of open connections.
@@ -22,6 +29,9 @@ pub struct Limits {
     pub frame_deadline: Duration,
     /// How long responses may wait while the client reads nothing.
     pub write_deadline: Duration,
+    /// How long a client may leave a frame unfinished or a response unread without any progress,
+    /// while its memory is scarce.
+    pub stall_deadline: Duration,
     /// How long a connection may be idle.
     pub idle: Duration,
     /// How long requests may continue after the client has closed its side, or after shutdown.
@@ -33,6 +43,9 @@ pub struct Limits {
     /// Maximum bytes of in-flight requests, over all connections. The same limit applies separately
     /// to the records in Fetch responses.
     pub budget_bytes: usize,
+    /// A request up to this size needs no memory from the budget if it is the only one of its
+    /// connection, so that heartbeats and fetches do not wait for the records of producers.
+    pub small_request_bytes: usize,
 }
 
 impl Limits {
@@ -45,6 +58,8 @@ impl Limits {
             // clients that are paused in a debugger.
             frame_deadline: Duration::from_mins(1),
             write_deadline: Duration::from_mins(1),
+            // Longer than a garbage collection. A client that is disconnected repeats its request.
+            stall_deadline: Duration::from_secs(2),
             idle: defaults::CONNECTION_IDLE,
             // Half of STOP_GRACE, so that there is time left to flush and exit.
             drain: defaults::STOP_GRACE / 2,
@@ -54,6 +69,8 @@ impl Limits {
             queued_response_bytes: 1 << 20,
             // The largest frame plus space for smaller ones.
             budget_bytes: defaults::MAX_FRAME_BYTES + (28 << 20),
+            // 16 MiB for the default number of connections.
+            small_request_bytes: 16 << 10,
         }
     }
 }
@@ -63,43 +80,66 @@ impl Limits {
 #[derive(Debug, Clone)]
 pub struct MemoryBudget {
     kilobytes: Arc<Semaphore>,
+    total_kilobytes: usize,
 }
 
 /// Memory reserved from a [`MemoryBudget`]; released on drop.
-pub type MemoryPermit = OwnedSemaphorePermit;
+#[derive(Debug)]
+pub struct MemoryPermit {
+    kilobytes: OwnedSemaphorePermit,
+    total_kilobytes: usize,
+}
 
 impl MemoryBudget {
     pub fn new(bytes: usize) -> Self {
+        let total_kilobytes = bytes.div_ceil(1024);
         Self {
-            kilobytes: Arc::new(Semaphore::new(bytes.div_ceil(1024))),
+            kilobytes: Arc::new(Semaphore::new(total_kilobytes)),
+            total_kilobytes,
         }
+    }
+
+    /// The most bytes that one response should reserve now.
+    pub fn share(&self) -> usize {
+        self.kilobytes.available_permits() / SHARES * 1024
     }
 
     /// Reserves `bytes` now, or returns `None` if there is too little or other requests wait.
     pub fn try_take(&self, bytes: usize) -> Option<MemoryPermit> {
-        Arc::clone(&self.kilobytes)
-            .try_acquire_many_owned(Self::cost(bytes))
-            .ok()
+        let kilobytes = Arc::clone(&self.kilobytes).try_acquire_many_owned(cost(bytes));
+        Some(MemoryPermit {
+            kilobytes: kilobytes.ok()?,
+            total_kilobytes: self.total_kilobytes,
+        })
     }
 
     /// Waits until `bytes` are reserved. The whole budget must be at least that large.
     pub async fn take(self, bytes: usize) -> MemoryPermit {
-        self.kilobytes
-            .acquire_many_owned(Self::cost(bytes))
-            .await
-            .expect("the budget is never closed")
+        let kilobytes = self.kilobytes.acquire_many_owned(cost(bytes)).await;
+        MemoryPermit {
+            kilobytes: kilobytes.expect("the budget is never closed"),
+            total_kilobytes: self.total_kilobytes,
+        }
+    }
+}
+
+impl MemoryPermit {
+    /// Releases the memory beyond `bytes`.
+    pub fn shrink(&mut self, bytes: usize) {
+        let held = self.kilobytes.num_permits();
+        drop(
+            self.kilobytes
+                .split(held.saturating_sub(cost(bytes) as usize)),
+        );
     }
 
-    /// Releases the memory that a permit holds beyond `bytes`.
-    pub fn shrink(mut permit: MemoryPermit, bytes: usize) -> MemoryPermit {
-        let excess = permit
-            .num_permits()
-            .saturating_sub(Self::cost(bytes) as usize);
-        drop(permit.split(excess));
-        permit
+    /// Whether this permit holds memory of a budget that is nearly used up.
+    pub fn is_scarce(&self) -> bool {
+        let free = self.kilobytes.semaphore().available_permits();
+        self.kilobytes.num_permits() > 0 && free * SCARCE_BELOW < self.total_kilobytes
     }
+}
 
-    fn cost(bytes: usize) -> u32 {
-        u32::try_from(bytes.div_ceil(1024)).expect("a frame is far below 4 TiB")
-    }
+fn cost(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(1024)).expect("a frame is far below 4 TiB")
 }

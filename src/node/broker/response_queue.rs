@@ -16,15 +16,12 @@ pub struct EncodedResponse {
     /// The frame, including its length prefix.
     bytes: Bytes,
     /// Memory reserved for the response; released when it is completely written.
-    _memory: Option<MemoryPermit>,
+    memory: Option<MemoryPermit>,
 }
 
 impl EncodedResponse {
     pub fn new(bytes: Bytes, memory: Option<MemoryPermit>) -> Self {
-        Self {
-            bytes,
-            _memory: memory,
-        }
+        Self { bytes, memory }
     }
 }
 
@@ -52,6 +49,12 @@ impl ResponseQueue {
 
     pub fn is_empty(&self) -> bool {
         self.responses.is_empty()
+    }
+
+    /// The memory that is reserved for the unsent responses.
+    pub fn memory(&self) -> impl Iterator<Item = &MemoryPermit> {
+        let responses = self.responses.iter();
+        responses.filter_map(|response| response.memory.as_ref())
     }
 
     /// Writes some of the responses. Cancelling the write neither loses nor repeats data.

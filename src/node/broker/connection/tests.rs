@@ -413,6 +413,7 @@ async fn too_many_connections_are_refused_until_one_ends() {
 async fn frames_wait_for_the_shared_budget() {
     let bench = bench(Limits {
         budget_bytes: 2048,
+        small_request_bytes: 0,
         ..default_limits()
     })
     .await;
@@ -429,6 +430,36 @@ async fn frames_wait_for_the_shared_budget() {
     assert_eq!(bench.held.bodies()[0][1], 2);
     bench.held.release(0);
     assert_eq!(receive(&mut second).await, body);
+}
+
+#[tokio::test]
+async fn a_small_request_does_not_wait_for_the_budget() {
+    let bench = bench(Limits {
+        budget_bytes: 32 << 10,
+        ..default_limits()
+    })
+    .await;
+    let (mut large, mut small) = (bench.connect().await, bench.connect().await);
+    send(&mut large, &vec![HELD; 32 << 10]).await;
+    bench.held.wait_for(1).await;
+    send(&mut small, b"e").await;
+    assert_eq!(receive(&mut small).await, b"e");
+}
+
+#[tokio::test]
+async fn a_client_that_stalls_within_a_frame_gives_up_scarce_memory() {
+    let bench = bench(Limits {
+        budget_bytes: 32 << 10,
+        stall_deadline: Duration::from_millis(20),
+        first_frame_deadline: Duration::from_hours(1),
+        frame_deadline: Duration::from_hours(1),
+        ..default_limits()
+    })
+    .await;
+    let mut stalled = bench.connect().await;
+    let frame = framed(&vec![ECHO; 32 << 10]);
+    stalled.write_all(&frame[..100]).await.unwrap();
+    assert!(is_closed(&mut stalled).await);
 }
 
 #[tokio::test]

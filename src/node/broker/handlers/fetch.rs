@@ -31,7 +31,7 @@ use self::sessions::{NO_SESSION, SessionEpoch};
 use super::HandlerContext;
 use super::checks::check_epoch;
 use crate::model::{TopicId, defaults};
-use crate::node::broker::limits::{MemoryBudget, MemoryPermit};
+use crate::node::broker::limits::MemoryPermit;
 use crate::node::partition::{Isolation, Offsets, Partition, ServingRole};
 use crate::node::planted_bugs;
 
@@ -41,7 +41,7 @@ pub use self::sessions::FetchSessions;
 const FOLLOWERS: i16 = 11;
 /// The first version that identifies topics by id (KIP-516).
 const IDS: i16 = 13;
-/// Maximum bytes of records in a response while memory for responses is short.
+/// The bytes of records that a response may have, however scarce memory is.
 const REDUCED_RESPONSE_BYTES: usize = 64 << 10;
 /// How long a fetch may wait for memory. A longer `max_wait_ms` of the client replaces this limit.
 /// If no memory is free by then, the response is empty.
@@ -102,14 +102,15 @@ async fn fetch(
         request,
         until: Instant::now() + wait_of(request),
     };
-    let Some((results, memory)) = fetch.poll().await else {
+    let Some((results, mut memory)) = fetch.poll().await else {
         return (FetchResponse::default(), None);
     };
     let hint = |topic: &FetchTopic, index| fetch.leader_hint(topic, index);
     let response = respond::respond(version, request, results, hint);
     let bytes = respond::record_bytes(&response);
     cx.stats.fetched_bytes.add(bytes as u64);
-    (response, Some(MemoryBudget::shrink(memory, bytes)))
+    memory.shrink(bytes);
+    (response, Some(memory))
 }
 
 fn wait_of(request: &FetchRequest) -> Duration {
@@ -141,25 +142,26 @@ enum WaitResult {
 impl Fetch<'_> {
     /// One result per partition, in the order of the request. `None` if no memory was free in time.
     async fn poll(&self) -> Option<(Vec<PartitionResult>, MemoryPermit)> {
-        let mut may_wait = self.until > Instant::now();
         // Most fetches find records at once, so the first read does without watches. If it finds
         // too little, the loop creates them and reads again, so that it misses no change.
-        let mut read = self.read(&self.replicas()).await?;
-        while may_wait && !is_complete(self.request, &read.0) {
-            drop(read);
+        let read = self.read(&self.replicas()).await?;
+        if self.until <= Instant::now() || is_complete(self.request, &read.0) {
+            return Some(read);
+        }
+        drop(read);
+        loop {
             let replicas = self.replicas();
             let watches = watches(&replicas);
-            read = self.read(&replicas).await?;
-            if is_complete(self.request, &read.0) {
-                break;
+            let read = self.read(&replicas).await?;
+            if self.until <= Instant::now() || is_complete(self.request, &read.0) {
+                return Some(read);
             }
-            may_wait = self.wait(watches).await == WaitResult::Changed;
-            if !may_wait {
-                drop(read);
-                read = self.read(&self.replicas()).await?;
+            // A waiting fetch holds neither records nor memory.
+            drop(read);
+            if self.wait(watches).await == WaitResult::Last {
+                return self.read(&self.replicas()).await;
             }
         }
-        Some(read)
     }
 
     fn replicas(&self) -> Vec<Replica> {
@@ -185,12 +187,10 @@ impl Fetch<'_> {
     }
 
     async fn read(&self, replicas: &[Replica]) -> Option<(Vec<PartitionResult>, MemoryPermit)> {
-        let (limit, memory) = self.reserve_memory().await?;
-        let topics = self.request.topics.iter();
-        let partitions = topics.flat_map(|topic| &topic.partitions);
+        let (limit, memory) = self.reserve_memory(self.most_bytes(replicas)).await?;
         let mut budget = FetchBudget::new(limit);
         let mut results = Vec::with_capacity(replicas.len());
-        for (replica, requested) in replicas.iter().zip(partitions) {
+        for (replica, requested) in replicas.iter().zip(self.partitions()) {
             results.push(match replica {
                 Ok(replica) => self.read_one(replica, requested, &mut budget).await,
                 Err(error) => Err(*error),
@@ -199,10 +199,28 @@ impl Fetch<'_> {
         Some((results, memory))
     }
 
-    /// Reserves the requested response size, or [`REDUCED_RESPONSE_BYTES`] if memory is short.
-    async fn reserve_memory(&self) -> Option<(usize, MemoryPermit)> {
+    fn partitions(&self) -> impl Iterator<Item = &FetchPartition> {
+        let topics = self.request.topics.iter();
+        topics.flat_map(|topic| &topic.partitions)
+    }
+
+    /// The most bytes that the client wants of the partitions that have records for it.
+    fn most_bytes(&self, replicas: &[Replica]) -> usize {
+        let wanted = replicas.iter().zip(self.partitions());
+        let wanted = wanted.filter_map(|(replica, requested)| {
+            let has_records = requested.fetch_offset < replica.as_ref().ok()?.offsets().log_end;
+            usize::try_from(requested.partition_max_bytes)
+                .ok()
+                .filter(|_| has_records)
+        });
+        let bytes = wanted.fold(0, usize::saturating_add);
+        bytes.min(response_limit(self.request))
+    }
+
+    /// Reserves `wanted` bytes, or fewer if memory is scarce. Returns their number.
+    async fn reserve_memory(&self, wanted: usize) -> Option<(usize, MemoryPermit)> {
         let outgoing = &self.cx.outgoing;
-        let limit = response_limit(self.request);
+        let limit = wanted.min(outgoing.share().max(REDUCED_RESPONSE_BYTES));
         if let Some(memory) = outgoing.try_take(limit) {
             return Some((limit, memory));
         }

@@ -1,0 +1,99 @@
+//! Clients that wait for records, or do not read them, beside a consumer that does.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use chronik_dev::client::Connection;
+use chronik_dev::client::consumer::{FetchOptions, Position, fetch_request};
+use chronik_dev::protocol::frame;
+use kafka_protocol::messages::{ApiKey, FetchRequest};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::cluster::{Cluster, Data, SOON};
+use crate::wait::until;
+use crate::{consume, produce};
+
+/// Their largest responses are five times the node's budget.
+const CLIENTS: usize = 40;
+const RECORDS: usize = 32;
+const RECORD_BYTES: usize = 500_000;
+
+fn everything(wait: Duration, offset: usize) -> FetchRequest {
+    let position = Position {
+        partition: 0,
+        offset: offset as i64,
+    };
+    let options = FetchOptions {
+        bytes: 1,
+        wait,
+        most: 50 << 20,
+    };
+    fetch_request("orders", &[position], options)
+}
+
+/// Returns the leader of a partition that has nearly 16 MiB of records.
+async fn filled(cluster: &Cluster) -> SocketAddr {
+    cluster.create_topic("orders", 1).await;
+    let leader = cluster.kafka(cluster.leader("orders", 0).await);
+    let value = vec![0; RECORD_BYTES];
+    for _ in 0..RECORDS {
+        let produced = produce::one(leader, ("orders", 0), &value, SOON).await;
+        produced.unwrap();
+    }
+    leader
+}
+
+/// Sends the requests, and reads none of their responses.
+async fn send(leader: SocketAddr, requests: &[FetchRequest]) -> TcpStream {
+    let mut stream = TcpStream::connect(leader).await.unwrap();
+    for request in requests {
+        let bytes = frame::encode_request(ApiKey::Fetch, 12, 0, "test", &request.clone().into());
+        stream.write_all(&bytes.unwrap()).await.unwrap();
+    }
+    stream
+}
+
+async fn gets_all_records_at_once(leader: SocketAddr) -> Result<(), String> {
+    let connection = Connection::connect(leader, SOON).await.unwrap();
+    let response = connection.call(everything(Duration::ZERO, 0), SOON).await;
+    let topics = response.unwrap().responses;
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let records = partitions.filter_map(|partition| partition.records.as_ref());
+    match records.map(bytes::Bytes::len).sum::<usize>() {
+        bytes if bytes > RECORDS * RECORD_BYTES => Ok(()),
+        bytes => Err(format!("the response has {bytes} bytes of records")),
+    }
+}
+
+#[tokio::test]
+async fn waiting_fetches_do_not_shrink_the_response_of_another_consumer() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let leader = filled(&cluster).await;
+    let at_the_end = [Duration::ZERO, Duration::from_mins(5)].map(|wait| everything(wait, RECORDS));
+    let mut waiting = Vec::new();
+    for _ in 0..CLIENTS {
+        let mut stream = send(leader, &at_the_end).await;
+        // The node starts the second fetch before it sends the response to the first.
+        stream.read_u32().await.unwrap();
+        waiting.push(stream);
+    }
+    gets_all_records_at_once(leader).await.unwrap();
+}
+
+#[tokio::test]
+async fn clients_that_read_no_response_do_not_stop_another_consumer() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let leader = filled(&cluster).await;
+    let requests = vec![everything(Duration::ZERO, 0); 20];
+    let mut frozen = Vec::new();
+    for _ in 0..CLIENTS {
+        let mut stream = send(leader, &requests).await;
+        stream.read_u32().await.unwrap();
+        frozen.push(stream);
+    }
+    assert_eq!(consume::all(&cluster, "orders", 0).await.len(), RECORDS);
+    drop(frozen);
+    let is_whole = async || gets_all_records_at_once(leader).await;
+    until("the memory is free again", is_whole).await;
+}

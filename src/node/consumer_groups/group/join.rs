@@ -229,7 +229,11 @@ impl ConsumerGroup {
         member.client_id.clone_from(&join.client_id);
         member.client_host.clone_from(&join.client_host);
         member.session_timeout = join.session_timeout;
-        member.renew_session(effects.now.at);
+        if member.is_new {
+            member.expires = effects.now.at + limits::NEW_MEMBER_JOIN;
+        } else {
+            member.renew_session(effects.now.at);
+        }
         if self.is_leader(old) {
             self.leader = Some(id.clone());
         }

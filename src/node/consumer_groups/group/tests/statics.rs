@@ -161,6 +161,22 @@ fn a_static_member_may_be_away_for_its_session() {
 }
 
 #[test]
+fn a_new_static_member_that_restarts_waits_for_a_slow_rebalance() {
+    let mut bench = pair();
+    bench.join(static_newcomer("ic", "c"));
+    let again = bench.join(static_newcomer("ic", "c2"));
+    bench.join(rejoining("ia", "a"));
+    for _ in 0..4 {
+        bench.pass(SESSION / 2);
+        let beat = bench.heartbeat("b", 2);
+        assert_eq!(beat, Err(ResponseError::RebalanceInProgress));
+    }
+    bench.join(rejoining("ib", "b"));
+    assert_eq!(bench.joined(again).unwrap().unwrap().generation, 3);
+    assert_eq!(bench.ids(), ["a", "b", "c2"]);
+}
+
+#[test]
 fn static_members_outlast_the_barrier() {
     let mut bench = Bench::new();
     let long = Duration::from_mins(20);

@@ -31,6 +31,10 @@ pub const MIN_INSYNC_REPLICAS: usize = 2;
 /// Kafka's default is 50; a development cluster starts faster with 3.
 pub const OFFSETS_PARTITIONS: u32 = 3;
 /// Seven days, as in Kafka.
+pub const OFFSETS_RETENTION_MINUTES: u64 = 7 * 24 * 60;
+/// Ten minutes, as in Kafka.
+pub const OFFSETS_CHECK_MS: u64 = 600_000;
+/// Seven days, as in Kafka.
 pub const RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 /// Five minutes, as in Kafka, so that records with old timestamps outlast a test.
 pub const RETENTION_CHECK_MS: u64 = 300_000;

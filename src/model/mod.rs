@@ -27,7 +27,7 @@ pub use invariant::Invariant;
 pub use node::{NodeSpec, Peer};
 pub use report::{NodeExit, NodeReport};
 pub use seal::{SealError, seal, unseal};
-pub use settings::{SettingError, Settings, SyncMode};
+pub use settings::{InternalTopicSettings, SettingError, Settings, SyncMode};
 pub use status::{
     LastingRetry, LinkStatus, LostRecords, MetadataStatus, NodeStatus, PartitionStatus,
     ReplicaRole, StuckReplica,

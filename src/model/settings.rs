@@ -59,12 +59,27 @@ const KEYS: &[(&str, AllowedValues)] = &[
     ("message.max.bytes", Between(1024, 33_554_432)),
     ("min.insync.replicas", Between(1, 100)),
     ("num.partitions", Between(1, 1000)),
+    ("offsets.retention.check.interval.ms", Between(1, i64::MAX)),
+    ("offsets.retention.minutes", Between(1, i32::MAX as i64)),
     ("offsets.topic.num.partitions", Between(1, 50)),
+    ("offsets.topic.replication.factor", Between(1, 100)),
     ("search.default", Boolean),
     ("storage.sync", OneOf(&["always", "os"])),
     ("storage.wal.bytes", Between(4 << 20, 1 << 40)),
+    ("transaction.state.log.min.isr", Between(1, 100)),
     ("transaction.state.log.num.partitions", Between(1, 50)),
+    ("transaction.state.log.replication.factor", Between(1, 100)),
 ];
+
+/// How a topic that holds the state of coordinators is created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct InternalTopicSettings {
+    pub partitions: u32,
+    /// At most the number of nodes. With a larger setting, Apache Kafka never creates the topic.
+    pub replicas: usize,
+    /// `None` for the setting `min.insync.replicas`.
+    pub min_insync_replicas: Option<usize>,
+}
 
 /// The settings of a cluster. Only values that were set are stored; the others are defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,13 +193,39 @@ impl Settings {
         )
     }
 
-    pub fn offsets_partitions(&self) -> u32 {
-        self.number("offsets.topic.num.partitions", defaults::OFFSETS_PARTITIONS)
+    /// The settings of `__consumer_offsets` in a cluster of `nodes` nodes.
+    pub fn offsets_topic(&self, nodes: usize) -> InternalTopicSettings {
+        self.internal_topic("offsets.topic", nodes)
     }
 
-    pub fn transaction_partitions(&self) -> u32 {
-        let key = "transaction.state.log.num.partitions";
-        self.number(key, defaults::OFFSETS_PARTITIONS)
+    /// The settings of `__transaction_state` in a cluster of `nodes` nodes.
+    pub fn transaction_topic(&self, nodes: usize) -> InternalTopicSettings {
+        self.internal_topic("transaction.state.log", nodes)
+    }
+
+    fn internal_topic(&self, prefix: &str, nodes: usize) -> InternalTopicSettings {
+        let key = |name| format!("{prefix}.{name}");
+        let replicas = self.number(&key("replication.factor"), defaults::REPLICATION_FACTOR);
+        let replicas = replicas.min(nodes);
+        let min_isr = self.0.get(&key("min.isr"));
+        let min_isr = min_isr.and_then(|value| value.parse().ok());
+        InternalTopicSettings {
+            partitions: self.number(&key("num.partitions"), defaults::OFFSETS_PARTITIONS),
+            replicas,
+            min_insync_replicas: min_isr.map(|count| replicas.min(count)),
+        }
+    }
+
+    /// How long the offsets of a group without members are kept (KIP-211).
+    pub fn offsets_retention(&self) -> Duration {
+        let key = "offsets.retention.minutes";
+        Duration::from_mins(self.number(key, defaults::OFFSETS_RETENTION_MINUTES))
+    }
+
+    /// Time between two checks for expired offsets, in ms.
+    pub fn offsets_check_ms(&self) -> u64 {
+        let key = "offsets.retention.check.interval.ms";
+        self.number(key, defaults::OFFSETS_CHECK_MS)
     }
 
     /// Whether Metadata requests create missing topics.
@@ -300,6 +341,21 @@ mod tests {
         assert_eq!(settings.replication_factor(9), 3);
         assert_eq!(settings.min_insync_replicas(1), 1);
         assert_eq!(settings.min_insync_replicas(3), 2);
+    }
+
+    #[test]
+    fn internal_topics_have_replication_settings_of_their_own() {
+        let words = [
+            "default.replication.factor=1",
+            "transaction.state.log.replication.factor=5",
+            "transaction.state.log.min.isr=4",
+        ];
+        let settings = Settings::parse(words).unwrap();
+        let replication =
+            |topic: InternalTopicSettings| (topic.replicas, topic.min_insync_replicas);
+        assert_eq!(replication(settings.offsets_topic(5)), (3, None));
+        assert_eq!(replication(settings.transaction_topic(5)), (5, Some(4)));
+        assert_eq!(replication(settings.transaction_topic(2)), (2, Some(2)));
     }
 
     #[test]

@@ -144,7 +144,7 @@ fn offsets_of_a_deleted_topic_are_not_those_of_its_successor() {
     // both when it loads the group.
     let settings = [
         "offsets.topic.num.partitions=1",
-        "default.replication.factor=1",
+        "offsets.topic.replication.factor=1",
         "group.initial.rebalance.delay.ms=0",
     ];
     user.up(&settings.map(|setting| ["--set", setting]).concat());

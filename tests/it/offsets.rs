@@ -1,6 +1,7 @@
 //! Commits and reads a group's offsets, without a member of the group.
 
 use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use chronik_dev::client::admin::{Admin, Coordinator, CoordinatorOf};
 use chronik_dev::client::group::{Membership, offsets};
@@ -8,7 +9,8 @@ use chronik_dev::client::{CallError, Connection, ErrorCode};
 use kafka_protocol::messages::OffsetFetchResponse;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::cluster::SOON;
+use crate::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::wait::until;
 
 /// The metadata of each committed offset.
 const METADATA: &str = "noted";
@@ -60,4 +62,56 @@ fn refused(addr: SocketAddr, code: ErrorCode) -> CallError {
         code,
         message,
     }
+}
+
+/// The offset of the group "g" in partition 0 of "orders"; -1 if it has none.
+async fn offset_of_group(via: SocketAddr) -> Result<i64, String> {
+    let read = async { committed(coordinator(via, "g").await?.addr, "g", "orders", &[0]).await };
+    let response = read.await.map_err(|why| why.to_string())?;
+    let offsets = offsets::committed(&response, "orders").unwrap();
+    Ok(offsets[&0].unwrap_or(-1))
+}
+
+/// Commits offset 5 for the group "g", and returns its coordinator.
+async fn commit_for_group(cluster: &Cluster) -> Coordinator {
+    cluster.create_topic("orders", 1).await;
+    let attempt = async || {
+        let found = coordinator(cluster.kafka(NODES[0]), "g").await?;
+        commit(found.addr, "g", "orders", 5).await.map(|()| found)
+    };
+    until("the group commits", async || {
+        attempt().await.map_err(|why| why.to_string())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn offsets_survive_a_kill_although_topics_get_one_replica_by_default() {
+    let cluster = Cluster::up_with(Data::Ephemeral, &["default.replication.factor=1"]).await;
+    let killed = commit_for_group(&cluster).await.node;
+    cluster.run(&format!("kill {killed}")).await;
+    let via = cluster.kafka(others(killed)[0]);
+    let read = async || offset_of_group(via).await;
+    assert_eq!(until("another coordinator serves", read).await, 5);
+}
+
+#[tokio::test]
+async fn an_offset_expires_after_the_retention_that_was_set() {
+    let settings = [
+        "offsets.retention.minutes=1",
+        "offsets.retention.check.interval.ms=100",
+    ];
+    let cluster = Cluster::up_with(Data::Ephemeral, &settings).await;
+    let before_commit = Instant::now();
+    let via = commit_for_group(&cluster).await.addr;
+    // The shortest retention is as long as the deadline of `until`.
+    tokio::time::sleep(Duration::from_secs(50)).await;
+    until("the offset expires", async || {
+        match offset_of_group(via).await? {
+            -1 => Ok(()),
+            offset => Err(format!("the offset is {offset}")),
+        }
+    })
+    .await;
+    assert!(before_commit.elapsed() >= Duration::from_mins(1));
 }

@@ -97,14 +97,36 @@ pub const BROKER: &[ConfigKey] = &[
         Computed(|scope| scope.settings.num_partitions().to_string()),
         "Number of partitions of a new topic, unless the request sets one.",
     ),
+    long(
+        "offsets.retention.check.interval.ms",
+        Computed(|scope| scope.settings.offsets_check_ms().to_string()),
+        "Time between two checks for expired offsets.",
+    ),
+    int(
+        "offsets.retention.minutes",
+        Computed(|scope| (scope.settings.offsets_retention().as_secs() / 60).to_string()),
+        "How long the offsets of a group without members are kept.",
+    ),
     int(
         "offsets.topic.num.partitions",
-        Computed(|scope| scope.settings.offsets_partitions().to_string()),
+        Computed(|scope| {
+            scope
+                .settings
+                .offsets_topic(scope.nodes)
+                .partitions
+                .to_string()
+        }),
         "Partitions of __consumer_offsets.",
     ),
     int(
         "offsets.topic.replication.factor",
-        Computed(|scope| scope.settings.replication_factor(scope.nodes).to_string()),
+        Computed(|scope| {
+            scope
+                .settings
+                .offsets_topic(scope.nodes)
+                .replicas
+                .to_string()
+        }),
         "Replicas of __consumer_offsets.",
     ),
     int(
@@ -136,13 +158,34 @@ pub const BROKER: &[ConfigKey] = &[
         "The longest transaction timeout that a producer may ask for.",
     ),
     int(
+        "transaction.state.log.min.isr",
+        Computed(|scope| {
+            let topic = scope.settings.transaction_topic(scope.nodes);
+            let default = scope.settings.min_insync_replicas(topic.replicas);
+            topic.min_insync_replicas.unwrap_or(default).to_string()
+        }),
+        "The min.insync.replicas of __transaction_state.",
+    ),
+    int(
         "transaction.state.log.num.partitions",
-        Computed(|scope| scope.settings.transaction_partitions().to_string()),
+        Computed(|scope| {
+            scope
+                .settings
+                .transaction_topic(scope.nodes)
+                .partitions
+                .to_string()
+        }),
         "Partitions of __transaction_state.",
     ),
     int(
         "transaction.state.log.replication.factor",
-        Computed(|scope| scope.settings.replication_factor(scope.nodes).to_string()),
+        Computed(|scope| {
+            scope
+                .settings
+                .transaction_topic(scope.nodes)
+                .replicas
+                .to_string()
+        }),
         "Replicas of __transaction_state.",
     ),
 ];

@@ -44,10 +44,15 @@ fn every_setting_can_be_read_as_a_broker_config() {
         "message.max.bytes=2048",
         "min.insync.replicas=1",
         "num.partitions=4",
+        "offsets.retention.check.interval.ms=12",
+        "offsets.retention.minutes=13",
         "offsets.topic.num.partitions=5",
+        "offsets.topic.replication.factor=1",
         "search.default=true",
         "storage.sync=os",
         "storage.wal.bytes=4194305",
+        "transaction.state.log.min.isr=2",
+        "transaction.state.log.replication.factor=2",
     ])
     .unwrap();
     for (name, value) in settings.iter() {

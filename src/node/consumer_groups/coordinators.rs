@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use super::coordinator::Coordinator;
 use super::limits;
-use crate::model::Settings;
 use crate::node::cluster::Cluster;
 use crate::node::coordinator::{self, HostedCoordinators, InternalTopic};
 
@@ -25,7 +24,8 @@ impl GroupCoordinators {
     /// Starts nothing: a coordinator starts with the first request or with
     /// [`GroupCoordinators::run`].
     pub fn new(cluster: Cluster) -> Self {
-        let topic = InternalTopic::new(OFFSETS_TOPIC, Settings::offsets_partitions);
+        let (settings, nodes) = (&cluster.spec().settings, cluster.spec().node_ids().len());
+        let topic = InternalTopic::new(OFFSETS_TOPIC, settings.offsets_topic(nodes));
         let create = |cluster: &Cluster| {
             let delay = cluster.spec().settings.initial_rebalance_delay_ms();
             Coordinator::new(Duration::from_millis(delay))
@@ -73,11 +73,14 @@ impl GroupCoordinators {
         }
     }
 
-    /// Removes expired offsets every [`limits::EXPIRE_EVERY`].
+    /// Removes expired offsets every `offsets.retention.check.interval.ms`.
     fn expire_offsets(&self, last: &mut Instant) {
-        if last.elapsed() >= limits::EXPIRE_EVERY {
+        let settings = &self.hosted.cluster.spec().settings;
+        if last.elapsed() >= Duration::from_millis(settings.offsets_check_ms()) {
             for shard in self.hosted.all() {
-                shard.run_maintenance(Coordinator::expire_offsets);
+                shard.run_maintenance(|coordinator, effects| {
+                    coordinator.expire_offsets(settings.offsets_retention(), effects);
+                });
             }
             *last = Instant::now();
         }

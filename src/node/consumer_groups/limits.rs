@@ -19,8 +19,6 @@ pub const NEW_MEMBER_JOIN: Duration = Duration::from_mins(5);
 pub const MIN_JOIN_PHASE: Duration = Duration::from_secs(1);
 /// Kafka's `offset.metadata.max.bytes`, counted in UTF-16 units as Kafka does.
 pub const OFFSET_METADATA: usize = 4096;
-/// Kafka's `offsets.retention.minutes`: offsets expire seven days after the group became empty.
-pub const OFFSETS_RETENTION: Duration = Duration::from_hours(7 * 24);
 
 /// Maximum bytes of a group id. Kafka allows 32 KiB, but no readable name is that long.
 pub const GROUP_ID: usize = 1024;
@@ -42,8 +40,6 @@ pub const PARTITION_METADATA: usize = 64 << 20;
 
 /// How often to look for new partitions of `__consumer_offsets` and for deleted topics.
 pub const CLEANUP_EVERY: Duration = Duration::from_secs(1);
-/// How often to remove expired offsets: Kafka's `offsets.retention.check.interval.ms`.
-pub const EXPIRE_EVERY: Duration = Duration::from_mins(10);
 
 const _: () = assert!(MIN_SESSION.as_millis() < MAX_SESSION.as_millis());
 const _: () = assert!(RECORD < GROUP_METADATA);

@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, Shared};
 use kafka_protocol::ResponseError;
 
 use super::limits;
-use crate::model::Settings;
+use crate::model::InternalTopicSettings;
 use crate::node::cluster::{ApiError, Cluster, CreateMode, NewTopic};
 use crate::node::metadata::TopicImage;
 
@@ -26,16 +26,15 @@ type Pending = Shared<BoxFuture<'static, Created>>;
 /// to create it, and its result.
 pub struct InternalTopic {
     pub name: &'static str,
-    partitions: fn(&Settings) -> u32,
+    settings: InternalTopicSettings,
     pending: Mutex<Option<Pending>>,
 }
 
 impl InternalTopic {
-    /// `partitions` is the number of partitions that the topic is created with.
-    pub fn new(name: &'static str, partitions: fn(&Settings) -> u32) -> Self {
+    pub fn new(name: &'static str, settings: InternalTopicSettings) -> Self {
         Self {
             name,
-            partitions,
+            settings,
             pending: Mutex::default(),
         }
     }
@@ -50,11 +49,10 @@ impl InternalTopic {
             // client asks another broker.
             return Err(missing(self.name));
         }
-        let partitions = (self.partitions)(&cluster.spec().settings);
         let pending = self
             .lock()
             .get_or_insert_with(|| {
-                create(cluster.clone(), self.name, partitions)
+                create(cluster.clone(), self.name, self.settings)
                     .boxed()
                     .shared()
             })
@@ -70,18 +68,23 @@ impl InternalTopic {
     }
 }
 
-async fn create(cluster: Cluster, name: &'static str, partitions: u32) -> Created {
-    let configs = [
+async fn create(cluster: Cluster, name: &'static str, settings: InternalTopicSettings) -> Created {
+    let mut configs = vec![
         ("cleanup.policy", "compact".to_owned()),
         ("segment.bytes", SEGMENT_BYTES.to_string()),
         ("delete.retention.ms", DELETE_RETENTION_MS.to_string()),
     ];
+    let min_insync = settings.min_insync_replicas;
+    configs.extend(min_insync.map(|count| ("min.insync.replicas", count.to_string())));
+    let configs = configs.into_iter();
     let topic = NewTopic {
         name: name.to_owned(),
-        partitions: Some(partitions),
-        replication_factor: None,
+        partitions: Some(settings.partitions),
+        replication_factor: Some(settings.replicas),
         assignments: None,
-        configs: configs.map(|(key, value)| (key.to_owned(), value)).into(),
+        configs: configs
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect(),
     };
     let mut created = cluster
         .create_topics(vec![topic], limits::CREATE_WAIT, CreateMode::Create)

@@ -17,7 +17,6 @@ use super::markers::end_transaction;
 use super::remote::call_broker;
 use super::table::TransactionTable;
 use super::transaction::Producer;
-use crate::model::Settings;
 use crate::node::cluster::Cluster;
 use crate::node::coordinator::{self, HostedCoordinators, InternalTopic};
 
@@ -48,7 +47,8 @@ impl TransactionCoordinators {
     /// Starts nothing: a coordinator starts with the first request or with
     /// [`TransactionCoordinators::run`].
     pub fn new(cluster: Cluster) -> Self {
-        let topic = InternalTopic::new(STATE_TOPIC, Settings::transaction_partitions);
+        let (settings, nodes) = (&cluster.spec().settings, cluster.spec().node_ids().len());
+        let topic = InternalTopic::new(STATE_TOPIC, settings.transaction_topic(nodes));
         let create = |_: &Cluster| TransactionTable::default();
         let hosted = Arc::new(HostedCoordinators::new(cluster, topic, create));
         Self { hosted }

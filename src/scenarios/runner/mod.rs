@@ -325,9 +325,14 @@ fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
         }
         _ => None,
     };
-    let replicas = replicas
-        .as_deref()
-        .map(|count| ("default.replication.factor", count));
+    let keys = [
+        "default.replication.factor",
+        "offsets.topic.replication.factor",
+        "transaction.state.log.replication.factor",
+    ];
+    let replicas = keys
+        .into_iter()
+        .filter_map(|key| Some((key, replicas.as_deref()?)));
     for (key, value) in scenario.settings().iter().copied().chain(replicas) {
         if plan.settings.iter().all(|(known, _)| known != key) {
             let set = plan.settings.set(key, value);

@@ -1,6 +1,7 @@
 //! Removes groups and offsets: on request, when they expire, and when their topic is deleted.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 
@@ -109,9 +110,9 @@ impl Coordinator {
     }
 
     /// Removes expired offsets (KIP-211), and groups without members and offsets.
-    pub fn expire_offsets(&mut self, effects: &mut Effects) {
+    pub fn expire_offsets(&mut self, retention: Duration, effects: &mut Effects) {
         let now = effects.now;
-        self.change_all(|group| expired_of(group, now), effects);
+        self.change_all(|group| expired_of(group, now, retention), effects);
         let without_offsets: Vec<String> = self
             .groups
             .iter()
@@ -149,13 +150,13 @@ impl Coordinator {
     }
 }
 
-fn expired_of(group: &ConsumerGroup, now: EventTime) -> Vec<OffsetChange> {
+fn expired_of(group: &ConsumerGroup, now: EventTime, retention: Duration) -> Vec<OffsetChange> {
     if !group.is_empty() {
         return Vec::new();
     }
     let settled = group.offsets().settled();
     settled
-        .filter(|(_, _, value)| is_expired(group, value, now))
+        .filter(|(_, _, value)| is_expired(group, value, now, retention))
         .map(|(topic, partition, _)| tombstone(topic.to_owned(), partition))
         .collect()
 }
@@ -185,7 +186,12 @@ fn corrections_of(group: &ConsumerGroup, image: &MetadataImage) -> Vec<OffsetCha
 
 /// Whether an offset of an empty group has expired. Its age counts from the commit or from when the
 /// group became empty, whichever is later; if no member ever joined, from the commit.
-fn is_expired(group: &ConsumerGroup, committed: &OffsetValue, now: EventTime) -> bool {
+fn is_expired(
+    group: &ConsumerGroup,
+    committed: &OffsetValue,
+    now: EventTime,
+    retention: Duration,
+) -> bool {
     if let Some(at) = committed.expires_at {
         return now.wall_ms >= at;
     }
@@ -196,7 +202,7 @@ fn is_expired(group: &ConsumerGroup, committed: &OffsetValue, now: EventTime) ->
         group.since().max(committed_at)
     };
     let age = now.wall_ms.saturating_sub(from);
-    u128::try_from(age).is_ok_and(|age| age >= limits::OFFSETS_RETENTION.as_millis())
+    u128::try_from(age).is_ok_and(|age| age >= retention.as_millis())
 }
 
 fn tombstone(topic: String, partition: i32) -> OffsetChange {

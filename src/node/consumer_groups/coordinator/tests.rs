@@ -17,6 +17,8 @@ use crate::node::consumer_groups::limits;
 use crate::node::consumer_groups::records::OffsetValue;
 use crate::node::coordinator::records::LogRecord;
 
+const RETENTION: Duration = Duration::from_hours(24);
+
 fn logged(record: &LogRecord) -> LoggedRecord<'_> {
     LoggedRecord {
         offset: 0,
@@ -433,9 +435,11 @@ fn offsets_expire_when_the_group_has_been_empty_for_long() {
     bench.stable("g");
     bench.commit_to("h", "t", 0, 1);
     bench.store_all();
-    bench.pass(limits::OFFSETS_RETENTION);
+    bench.pass(RETENTION);
     bench.store_all();
-    bench.coordinator.expire_offsets(&mut bench.effects);
+    bench
+        .coordinator
+        .expire_offsets(RETENTION, &mut bench.effects);
     bench.store_all();
     assert_eq!(bench.offset("h", "t", 0), None);
     bench.reload();
@@ -455,7 +459,9 @@ fn a_group_outlives_its_last_offset_until_the_cleanup() {
     bench.store_all();
     assert_eq!(bench.offset("g", "t", 0), None);
     assert!(bench.coordinator.group("g").is_some());
-    bench.coordinator.expire_offsets(&mut bench.effects);
+    bench
+        .coordinator
+        .expire_offsets(RETENTION, &mut bench.effects);
     bench.store_all();
     assert_eq!(bench.coordinator.groups().count(), 0);
 }
@@ -480,8 +486,10 @@ fn offsets_of_a_living_group_and_young_ones_stay() {
         .commit("g", member, commit, &mut bench.effects);
     bench.commit_to("h", "t", 0, 1);
     bench.store_all();
-    bench.effects.now.wall_ms += limits::OFFSETS_RETENTION.as_millis() as i64 - 1;
-    bench.coordinator.expire_offsets(&mut bench.effects);
+    bench.effects.now.wall_ms += RETENTION.as_millis() as i64 - 1;
+    bench
+        .coordinator
+        .expire_offsets(RETENTION, &mut bench.effects);
     assert!(bench.effects.writes.is_empty());
 }
 

@@ -37,6 +37,7 @@ mod readme;
 mod ready;
 mod reassignment;
 mod recovery;
+mod replaced_leader;
 mod replicas;
 mod restart;
 mod scenario;

@@ -191,7 +191,7 @@ impl RequestTask {
                 .await
                 .into(),
             RequestKind::OffsetForLeaderEpoch(it) => {
-                offset_for_leader_epoch::handle(cx, &it).into()
+                offset_for_leader_epoch::handle(cx, &it).await.into()
             }
             RequestKind::WriteTxnMarkers(it) => {
                 write_txn_markers::handle(&cx.cluster, &it).await.into()

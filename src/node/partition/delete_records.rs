@@ -34,6 +34,7 @@ impl Partition {
     ) -> Result<i64, ResponseError> {
         let epoch = *self.appending.borrow();
         let epoch = epoch.ok_or(ResponseError::NotLeaderOrFollower)?;
+        self.confirm_leader().await?;
         let offsets = self.offsets();
         let log_start = new_log_start(offset, offsets)?;
         let index = if log_start > offsets.log_start {

@@ -220,6 +220,24 @@ impl Partition {
         self.appending.borrow().is_some()
     }
 
+    /// Checks with a majority that no other replica leads (Raft's ReadIndex). A leader that was cut
+    /// off or paused does not know at once that it was replaced, and that its log is too short.
+    ///
+    /// Errors: `NotLeaderOrFollower`.
+    pub async fn confirm_leader(&self) -> Result<(), ResponseError> {
+        let mut appending = self.appending.clone();
+        let epoch = *appending.borrow();
+        let epoch = epoch.ok_or(ResponseError::NotLeaderOrFollower)?;
+        let is_confirmed = tokio::select! {
+            index = self.group.read_index() => index.is_ok(),
+            _ = appending.wait_for(|now| *now != Some(epoch)) => false,
+        };
+        let is_same_term = self.group.status().term == epoch as u64;
+        (is_confirmed && is_same_term)
+            .then_some(())
+            .ok_or(ResponseError::NotLeaderOrFollower)
+    }
+
     /// Watches the leader epoch in which this replica accepts appends. It is `None` while the
     /// replica does not lead or does not reach a majority.
     pub fn watch_appending(&self) -> watch::Receiver<Option<i32>> {
@@ -300,7 +318,8 @@ impl Partition {
     /// `from` is the high watermark.
     ///
     /// Errors: `OffsetOutOfRange` below the log start and above the leader's log end,
-    /// `OffsetNotAvailable` for other offsets above the high watermark.
+    /// `OffsetNotAvailable` for other offsets above the high watermark, and
+    /// `NotLeaderOrFollower` above the log end of a leader that may have been replaced.
     pub async fn read(&self, from: i64, max_bytes: usize) -> Result<Bytes, ResponseError> {
         self.read_isolated(from, max_bytes, Isolation::ReadUncommitted)
             .await
@@ -320,7 +339,7 @@ impl Partition {
         }
         let end = planted_bugs::readable(&offsets);
         if from > end {
-            return Err(self.beyond(from, offsets));
+            return Err(self.beyond(from, offsets).await);
         }
         let end = match isolation {
             Isolation::ReadUncommitted => end,
@@ -335,9 +354,12 @@ impl Partition {
 
     /// The error for an offset above the high watermark. Only the leader knows whether the log has
     /// that offset: a follower may not have the record yet.
-    fn beyond(&self, from: i64, offsets: Offsets) -> ResponseError {
+    async fn beyond(&self, from: i64, offsets: Offsets) -> ResponseError {
         match self.serving() {
-            ServingRole::Leader { .. } if from > offsets.log_end => ResponseError::OffsetOutOfRange,
+            ServingRole::Leader { .. } if from > offsets.log_end => {
+                let replaced = self.confirm_leader().await.err();
+                replaced.unwrap_or(ResponseError::OffsetOutOfRange)
+            }
             ServingRole::Leader { .. } | ServingRole::Follower { .. } => {
                 ResponseError::OffsetNotAvailable
             }

@@ -245,9 +245,11 @@ impl Fetch<'_> {
             return Err(ResponseError::OffsetOutOfRange);
         }
         let end_of_epoch = || replica.epoch_end(requested.last_fetched_epoch);
-        if let Some(diverging) = diverging(requested, end_of_epoch)? {
+        if let Some(diverging) = diverging(requested, end_of_epoch).transpose() {
+            // The client may know a later leader than this replica does.
+            replica.confirm_leader().await?;
             return Ok(FetchPartitionData {
-                diverging: Some(diverging),
+                diverging: Some(diverging?),
                 ..FetchPartitionData::new(Bytes::new(), replica.offsets())
             });
         }

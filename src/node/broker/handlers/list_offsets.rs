@@ -1,8 +1,8 @@
 //! ListOffsets (2): the start and end of a partition, and the record for a timestamp.
 //!
-//! Only the leader returns offsets, and none above the high watermark; for `read_committed`, none
-//! above the last stable offset. The response has the leader epoch of the offset, because clients
-//! later request the end of that epoch (KIP-320).
+//! Only a leader that a majority confirms returns offsets, and none above the high watermark; for
+//! `read_committed`, none above the last stable offset. The response has the leader epoch of the
+//! offset, because clients later request the end of that epoch (KIP-320).
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::HandlerContext;
-use super::checks::check_leader;
+use super::confirmed_leaders::ConfirmedLeaders;
 use crate::node::partition::{Isolation, Partition, TimestampHit};
 
 /// The first version with leader epochs.
@@ -59,14 +59,22 @@ pub async fn handle(
     version: i16,
     request: &ListOffsetsRequest,
 ) -> ListOffsetsResponse {
+    let mut names = Vec::new();
+    for topic in &request.topics {
+        let partitions = topic.partitions.iter();
+        names.extend(partitions.map(|requested| (topic.name.as_str(), requested.partition_index)));
+    }
+    let leaders = ConfirmedLeaders::among(&cx.cluster, names).await;
     let mut answers = Vec::new();
     let isolation = Isolation::of(request.isolation_level);
     for topic in &request.topics {
         for requested in &topic.partitions {
             let query = OffsetQuery::of(version, requested.timestamp);
-            answers.push(match query {
-                Ok(query) => answer(cx, &topic.name, requested, (query, isolation)).await,
-                Err(error) => Err(error),
+            let name = (topic.name.as_str(), requested.partition_index);
+            let leader = leaders.get(name, requested.current_leader_epoch);
+            answers.push(match (query, leader) {
+                (Ok(query), Ok(leader)) => look_up(leader, query, isolation).await,
+                (Err(error), _) | (_, Err(error)) => Err(error),
             });
         }
     }
@@ -74,17 +82,6 @@ pub async fn handle(
     respond(version, request, |_, _| {
         answers.next().expect("each partition has an answer")
     })
-}
-
-async fn answer(
-    cx: &HandlerContext,
-    topic: &str,
-    requested: &ListOffsetsPartition,
-    (query, isolation): (OffsetQuery, Isolation),
-) -> Result<Option<TimestampHit>, ResponseError> {
-    let partition = cx.cluster.partition(topic, requested.partition_index)?;
-    check_leader(partition.serving(), requested.current_leader_epoch)?;
-    look_up(partition, query, isolation).await
 }
 
 async fn look_up(

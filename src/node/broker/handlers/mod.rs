@@ -8,6 +8,7 @@ pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod api_versions;
 mod checks;
+mod confirmed_leaders;
 pub mod create_partitions;
 pub mod create_topics;
 pub mod delete_records;

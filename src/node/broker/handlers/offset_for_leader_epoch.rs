@@ -9,20 +9,27 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::HandlerContext;
-use super::checks::{check_leader, epoch_of};
+use super::checks::epoch_of;
+use super::confirmed_leaders::ConfirmedLeaders;
 
 /// The result of `Partition::epoch_end` for an epoch that is negative or newer than the last log
 /// entry.
 const UNKNOWN: (i32, i64) = (-1, -1);
 
-pub fn handle(
+pub async fn handle(
     cx: &HandlerContext,
     request: &OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
+    let mut names = Vec::new();
+    for topic in &request.topics {
+        let partitions = topic.partitions.iter();
+        names.extend(partitions.map(|requested| (topic.topic.as_str(), requested.partition)));
+    }
+    let leaders = ConfirmedLeaders::among(&cx.cluster, names).await;
     respond(request, |topic, requested| {
-        let partition = cx.cluster.partition(topic, requested.partition)?;
+        let name = (topic, requested.partition);
+        let partition = leaders.get(name, requested.current_leader_epoch)?;
         let serving = partition.serving();
-        check_leader(serving, requested.current_leader_epoch)?;
         let end = partition.offsets().log_end;
         Ok(epoch_end(
             requested.leader_epoch,
@@ -54,9 +61,9 @@ fn epoch_end(
     }
 }
 
-fn respond(
-    request: &OffsetForLeaderEpochRequest,
-    answer: impl Fn(&str, &OffsetForLeaderPartition) -> Result<(i32, i64), ResponseError>,
+fn respond<'a>(
+    request: &'a OffsetForLeaderEpochRequest,
+    answer: impl Fn(&'a str, &OffsetForLeaderPartition) -> Result<(i32, i64), ResponseError>,
 ) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.iter().map(|topic| {
         let entries = topic.partitions.iter().map(|requested| {

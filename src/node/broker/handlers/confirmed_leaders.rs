@@ -1,0 +1,50 @@
+//! The partitions of a request whose leader may say where its log ends.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use kafka_protocol::ResponseError;
+
+use super::checks::check_leader;
+use crate::node::cluster::Cluster;
+use crate::node::partition::Partition;
+
+/// A topic's name and the index of a partition.
+type PartitionName<'a> = (&'a str, i32);
+
+pub struct ConfirmedLeaders<'a> {
+    cluster: &'a Cluster,
+    confirmed: BTreeMap<PartitionName<'a>, Arc<Partition>>,
+}
+
+impl<'a> ConfirmedLeaders<'a> {
+    /// Confirms the leaders of all partitions at once, so that a request needs one round trip.
+    pub async fn among(cluster: &'a Cluster, requested: Vec<PartitionName<'a>>) -> Self {
+        let mut confirmed = BTreeMap::new();
+        for name in requested {
+            if let Ok(partition) = cluster.partition(name.0, name.1) {
+                confirmed.insert(name, partition);
+            }
+        }
+        let confirmations = confirmed.values().map(|one| one.confirm_leader());
+        let mut results = join_all(confirmations).await.into_iter();
+        confirmed.retain(|_, _| results.next() == Some(Ok(())));
+        Self { cluster, confirmed }
+    }
+
+    /// Returns a confirmed leader, or the error for a client that knows `client_epoch`.
+    pub fn get(
+        &self,
+        (topic, index): PartitionName<'a>,
+        client_epoch: i32,
+    ) -> Result<Arc<Partition>, ResponseError> {
+        let partition = self.cluster.partition(topic, index)?;
+        check_leader(partition.serving(), client_epoch)?;
+        let confirmed = self.confirmed.get(&(topic, index));
+        let is_confirmed = confirmed.is_some_and(|one| Arc::ptr_eq(one, &partition));
+        is_confirmed
+            .then_some(partition)
+            .ok_or(ResponseError::NotLeaderOrFollower)
+    }
+}

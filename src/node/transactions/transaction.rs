@@ -136,7 +136,7 @@ impl Transaction {
             TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
                 Err(ResponseError::ConcurrentTransactions)
             }
-            TransactionState::Ongoing => Ok(store(self.fence(now_ms))),
+            TransactionState::Ongoing => Ok(store(self.fence(init, now_ms))),
             TransactionState::Empty
             | TransactionState::CompleteCommit
             | TransactionState::CompleteAbort => self.next_session(init, now_ms).map(store),
@@ -212,12 +212,18 @@ impl Transaction {
 
     /// Aborts the open transaction, and fences its producer with a higher epoch. The client has to
     /// repeat its request, because the markers have to be written first.
-    fn fence(&self, now_ms: i64) -> Change {
+    fn fence(&self, init: &Initialisation, now_ms: i64) -> Change {
         let mut change = self.abort(now_ms);
         // The next epoch would be that of the producer's own EndTxn. If the producer sent one, it
         // would look like a repetition and succeed. So the new epoch is one higher.
         change.value.epoch = change.value.epoch.saturating_add(1);
-        change.last_epoch = NO_EPOCH;
+        // If the producer itself asks, its repeated request gets the new epoch (KIP-360).
+        let continues = init.known == Some(self.producer()) && change.value.epoch < i16::MAX;
+        change.last_epoch = if continues {
+            self.stored.epoch
+        } else {
+            NO_EPOCH
+        };
         change.response = Err(ResponseError::ConcurrentTransactions);
         change
     }

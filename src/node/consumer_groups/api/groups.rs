@@ -71,8 +71,8 @@ fn missing_group(version: i16, id: &str) -> DescribedGroup {
         .with_error_message(Some(text(format!("Group {id} not found."))))
 }
 
-/// Includes metadata and assignments only if the group is stable: during a rebalance, a member's
-/// metadata may be newer than its assignment.
+/// Includes the members' metadata only if the group is stable: during a rebalance, it may be newer
+/// than their assignments.
 fn described_group(group: &ConsumerGroup) -> DescribedGroup {
     let protocol = group.stable_protocol();
     let members = group.members().map(|it| described_member(it, protocol));
@@ -88,11 +88,10 @@ fn described_member(member: &Member, protocol: Option<&str>) -> DescribedGroupMe
         .with_member_id(text(&member.id))
         .with_group_instance_id(member.instance.as_ref().map(text))
         .with_client_id(text(&member.client_id))
-        .with_client_host(text(&member.client_host));
+        .with_client_host(text(&member.client_host))
+        .with_member_assignment(member.assignment.clone());
     match protocol {
-        Some(protocol) => described
-            .with_member_metadata(member.metadata(protocol))
-            .with_member_assignment(member.assignment.clone()),
+        Some(protocol) => described.with_member_metadata(member.metadata(protocol)),
         None => described,
     }
 }

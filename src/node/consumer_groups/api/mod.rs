@@ -88,9 +88,9 @@ impl GroupCoordinators {
         request: RequestKind,
     ) -> Option<ResponseKind> {
         let metadata = match request {
-            RequestKind::OffsetCommit(_) | RequestKind::OffsetFetch(_) => {
-                self.confirm_metadata().await
-            }
+            RequestKind::OffsetCommit(_)
+            | RequestKind::OffsetFetch(_)
+            | RequestKind::OffsetDelete(_) => self.confirm_metadata().await,
             _ => MetadataState::Usable,
         };
         let shard = |group: &str| {
@@ -124,7 +124,9 @@ impl GroupCoordinators {
                 offsets::commit(shard, &image, version, it).await.into()
             }
             RequestKind::OffsetFetch(it) => offsets::fetch(shard, &image, version, it).await.into(),
-            RequestKind::OffsetDelete(it) => offsets::delete(shard(&it.group_id), it).await.into(),
+            RequestKind::OffsetDelete(it) => offsets::delete(shard(&it.group_id), &image, it)
+                .await
+                .into(),
             RequestKind::DescribeGroups(it) => groups::describe(shard, version, it).await.into(),
             RequestKind::ListGroups(it) => groups::list(self.hosted.all(), it).await.into(),
             RequestKind::DeleteGroups(it) => groups::delete(shard, it).await.into(),

@@ -48,7 +48,12 @@ pub async fn commit<L: StateLog>(
 ) -> OffsetCommitResponse {
     let checked = checked_changes(image, &request);
     let changes = checked.iter().flatten().cloned().collect();
-    let result = match store(shard, &request, changes, None).await {
+    let stored = if is_all_unknown(&checked) {
+        shard.map(drop)
+    } else {
+        store(shard, &request, changes, None).await
+    };
+    let result = match stored {
         Err(ResponseError::GroupIdNotFound) if version < GROUP_NOT_FOUND => {
             Err(ResponseError::IllegalGeneration)
         }
@@ -72,6 +77,12 @@ pub async fn commit<L: StateLog>(
     OffsetCommitResponse::default().with_topics(topics.collect())
 }
 
+/// Whether a commit names only partitions that do not exist. It then creates no group and opens no transaction.
+pub fn is_all_unknown(checked: &[Result<OffsetChange, ResponseError>]) -> bool {
+    let mut checked = checked.iter();
+    checked.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
+}
+
 /// The error code of one partition. A node that cannot act as the coordinator may not know the topic yet.
 pub fn commit_code(
     checked: &Result<OffsetChange, ResponseError>,
@@ -82,6 +93,8 @@ pub fn commit_code(
         Err(ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress)
     );
     match checked {
+        // A fenced member learns that first.
+        Err(ResponseError::OffsetMetadataTooLarge) if stored.is_err() => code(stored),
         Err(error) if !is_unsure => error.code(),
         _ => code(stored),
     }
@@ -127,17 +140,21 @@ pub fn checked_changes(
     changes.collect()
 }
 
+fn check_partition(topic: Option<&TopicImage>, index: i32) -> Result<&TopicImage, ResponseError> {
+    let has_it = |topic: &&TopicImage| {
+        usize::try_from(index).is_ok_and(|partition| partition < topic.partitions.len())
+    };
+    topic
+        .filter(has_it)
+        .ok_or(ResponseError::UnknownTopicOrPartition)
+}
+
 fn checked_change(
     topic: Option<&TopicImage>,
     requested: &OffsetCommitRequestPartition,
     committed_at: i64,
 ) -> Result<OffsetChange, ResponseError> {
-    let topic = topic.ok_or(ResponseError::UnknownTopicOrPartition)?;
-    let exists = usize::try_from(requested.partition_index)
-        .is_ok_and(|partition| partition < topic.partitions.len());
-    if !exists {
-        return Err(ResponseError::UnknownTopicOrPartition);
-    }
+    let topic = check_partition(topic, requested.partition_index)?;
     let metadata = requested.committed_metadata.as_deref().unwrap_or_default();
     if metadata.encode_utf16().count() > limits::OFFSET_METADATA {
         return Err(ResponseError::OffsetMetadataTooLarge);
@@ -348,6 +365,7 @@ fn partition_offset(index: i32, committed: Option<&OffsetValue>) -> OffsetFetchR
 /// Deletes offsets of topics that no member subscribes to.
 pub async fn delete<L: StateLog>(
     shard: CoordinatorLookup<L>,
+    image: &MetadataImage,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let mut results = match try_delete(shard, &request).await {
@@ -355,8 +373,10 @@ pub async fn delete<L: StateLog>(
         Err(error) => return OffsetDeleteResponse::default().with_error_code(error.code()),
     };
     let topics = request.topics.into_iter().map(|topic| {
+        let known = image.topic(&topic.name).map(|known| &**known);
         let partitions = topic.partitions.iter().zip(results.by_ref());
         let partitions = partitions.map(|(partition, result)| {
+            let result = check_partition(known, partition.partition_index).and(result);
             OffsetDeleteResponsePartition::default()
                 .with_partition_index(partition.partition_index)
                 .with_error_code(code(result))

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::offsets::{checked_changes, commit_code, store};
+use super::offsets::{checked_changes, commit_code, is_all_unknown, store};
 use crate::node::consumer_groups::coordinators::CoordinatorLookup;
 use crate::node::coordinator::{OpenTransaction, StateLog};
 use crate::node::metadata::MetadataImage;
@@ -32,6 +32,9 @@ pub async fn commit<L: StateLog>(
     let changes = checked.iter().flatten().cloned().collect();
     let committed = async {
         let shard = shard?;
+        if is_all_unknown(&checked) {
+            return Ok(());
+        }
         // Taken before the verification: a marker that is written after it rejects the offsets.
         let transaction = OpenTransaction {
             producer_id: request.producer_id.0,

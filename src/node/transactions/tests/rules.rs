@@ -113,6 +113,20 @@ fn a_new_session_aborts_the_open_transaction_and_fences_its_producer() {
 }
 
 #[test]
+fn a_producer_that_continues_within_a_transaction_aborts_it_and_goes_on() {
+    let mut bench = Bench::new();
+    let before = bench.session();
+    bench.add(before, 0).unwrap();
+    assert_eq!(bench.init(Some(before)), Err(E::ConcurrentTransactions));
+    let marker = bench.finish()[0].marker;
+    assert_eq!(marker.result, Abort);
+    let after = bench.init(Some(before)).unwrap();
+    assert!(after.epoch > before.epoch && after.epoch >= marker.producer_epoch);
+    assert_eq!(bench.add(before, 0), Err(E::ProducerFenced));
+    assert_eq!(bench.add(after, 0), Ok(after));
+}
+
+#[test]
 fn a_producer_that_continues_gets_one_new_epoch() {
     let mut bench = Bench::new();
     let first = bench.session();

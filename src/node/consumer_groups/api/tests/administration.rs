@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Encodable;
 
+use super::offsets::image;
 use super::*;
 use crate::node::consumer_groups::api::{groups, offsets};
 
@@ -117,11 +118,11 @@ fn offset_delete(topics: &[&'static str]) -> OffsetDeleteRequest {
 async fn offsets_are_deleted() {
     let stage = stage().await;
     let request = offset_delete(&["t", "never-committed"]);
-    let response = offsets::delete(shard(&stage), request.clone()).await;
+    let response = offsets::delete(shard(&stage), &image(), request.clone()).await;
     encodes(&response, 0);
     assert_eq!(response.error_code, 0);
     assert_eq!(response.topics.len(), 2);
-    let again = offsets::delete(shard(&stage), request).await;
+    let again = offsets::delete(shard(&stage), &image(), request).await;
     assert_eq!(again.error_code, 0, "the group exists until the cleanup");
 }
 
@@ -129,12 +130,13 @@ async fn offsets_are_deleted() {
 async fn offsets_that_members_use_are_kept() {
     let stage = stage().await;
     stage.settle_member().await;
-    let response = offsets::delete(shard(&stage), offset_delete(&["t", "u"])).await;
+    let response = offsets::delete(shard(&stage), &image(), offset_delete(&["t", "u"])).await;
     let codes: Vec<i16> = response
         .topics
         .iter()
         .map(|topic| topic.partitions[0].error_code)
         .collect();
     let in_use = ResponseError::GroupSubscribedToTopic.code();
-    assert_eq!(codes, [in_use, 0]);
+    let unknown = ResponseError::UnknownTopicOrPartition.code();
+    assert_eq!(codes, [in_use, unknown]);
 }

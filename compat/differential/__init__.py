@@ -1,0 +1,47 @@
+"""Sends the same operations to one of our nodes and to Apache Kafka, and compares what clients observe.
+
+client.py       one connection, and the state of the producers and members behind it
+topics.py, records.py, producers.py, groups.py   the operations
+comparison.py   runs a sequence on both brokers
+search.py       draws sequences with Hypothesis, and shrinks those that differ
+deliberate.py   the differences that stay
+sequences/      one JSON object for each operation; each has shown a difference
+"""
+
+import os
+import sys
+from functools import partial
+from pathlib import Path
+
+from cluster import Cluster
+from engines import NEWEST, engine
+from matrix import PYTHON_CODECS
+from registries import INSTALLED, pypi
+
+QUICK = "^stored"
+SEQUENCES = Path(__file__).parent / "sequences"
+PACKAGES = ["hypothesis==6.179.0", "kafka-python==3.0.13", "crc32c==2.7.1", *PYTHON_CODECS]
+# Records expire only when an operation asks for it, and then at once.
+SETTINGS = ["auto.create.topics.enable=false", "log.retention.ms=-1", "log.retention.check.interval.ms=100"]
+KAFKA_SETTINGS = [
+    "log.initial.task.delay.ms=0",
+    "log.cleaner.backoff.ms=100",
+    "log.segment.delete.delay.ms=100",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms=100",
+]
+
+
+def cases(binary):
+    folder = INSTALLED / "differential"
+    pypi(*PACKAGES)(folder, None)
+    sys.path.append(str(folder))
+    from . import comparison, search
+
+    with Cluster(binary, 1, SETTINGS) as ours, Cluster(binary, 1, SETTINGS + KAFKA_SETTINGS, engine(NEWEST)) as kafka:
+        brokers = comparison.Brokers(ours, kafka)
+        if "SEQUENCE" in os.environ:
+            yield os.environ["SEQUENCE"], partial(comparison.check_stored, brokers, Path(os.environ["SEQUENCE"]))
+            return
+        for file in sorted(SEQUENCES.glob("*.jsonl")):
+            yield f"stored {file.stem}", partial(comparison.check_stored, brokers, file)
+        yield "search", partial(search.search, brokers, 60 * float(os.environ.get("MINUTES", "10")))

@@ -1,0 +1,123 @@
+"""Draws random sequences until the time is over, and shrinks each new kind of difference."""
+
+import os
+import random
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+
+import hypothesis
+from hypothesis import stateful
+
+from . import deliberate
+from .client import OPERATIONS
+from .comparison import Comparison, replay
+
+STEPS = 60
+SEQUENCES_PER_SEED = 100
+# The other operations have the weight 1. Most operations show little unless there are records or members.
+WEIGHTS = {
+    "produce": 4,
+    "produce_in_transaction": 3,
+    "produce_idempotently": 2,
+    "join_group": 3,
+    "fetch": 2,
+    "list_offsets": 3,
+}
+
+
+class Search:
+    def __init__(self, brokers, seconds):
+        self.brokers, self.deadline = brokers, time.monotonic() + seconds
+        self.sequences, self.succeeded, self.failed = 0, Counter(), Counter()
+        self.listed, self.found = Counter(), {}
+
+    def is_over(self):
+        return time.monotonic() > self.deadline
+
+    def count(self, name, observed):
+        if observed.get("error") != "skipped":
+            (self.failed if observed.get("error") else self.succeeded)[name] += 1
+
+    def conclude(self, difference):
+        self.sequences += 1
+        if difference and (listed := difference.deliberate()):
+            self.listed[listed.name] += 1
+        elif difference and difference.kind() not in self.found:
+            short = shrink(self.brokers, difference)
+            file = Path(tempfile.mkstemp(prefix="difference-", suffix=".jsonl")[1])
+            file.write_text(short.sequence())
+            self.found[difference.kind()] = file
+            print(f"{short}\n  to repeat it: SEQUENCE={file} compat/run differential\n", flush=True)
+
+    def report(self):
+        print(f"  {self.sequences} sequences\n  {'operation':30} succeeded  failed")
+        for name in OPERATIONS:
+            print(f"  {name:30} {self.succeeded[name]:9} {self.failed[name]:7}")
+        for name, count in self.listed.most_common():
+            print(f"  {count} ended at the deliberate difference {name}")
+
+
+def shrink(brokers, difference):
+    """Leaves out steps while the same kind of difference remains.
+
+    An attempt takes up to seconds. Hypothesis's own shrinker would make hundreds, most of them for the arguments.
+    """
+    size = len(difference.steps) // 2
+    while size:
+        start = 0
+        while start + size < len(difference.steps):
+            shorter = replay(brokers, difference.steps[:start] + difference.steps[start + size :]).difference
+            if shorter and shorter.kind() == difference.kind():
+                difference = shorter
+            else:
+                start += size
+        size //= 2
+    return difference
+
+
+def state_machine(search):
+    class Machine(stateful.RuleBasedStateMachine):
+        def __init__(self):
+            super().__init__()
+            self.comparison = None if search.is_over() else Comparison(search.brokers)
+
+        def teardown(self):
+            if self.comparison:
+                self.comparison.close()
+                search.conclude(self.comparison.difference)
+
+    def rule(name, strategies):
+        def run(self, **arguments):
+            if self.comparison and not self.comparison.difference:
+                search.count(name, self.comparison.run({"operation": name, **arguments}))
+
+        return stateful.rule(**strategies)(run)
+
+    rules = {}
+    for name, (_, strategies) in OPERATIONS.items():
+        for copy in range(WEIGHTS.get(name, 1)):
+            rules[f"{name}_{copy}"] = rule(name, strategies)
+            rules[f"{name}_{copy}"].__name__ = f"{name}_{copy}"
+    return type("Machine", (Machine,), rules)
+
+
+def search(brokers, seconds):
+    seed = int(os.environ.get("SEED", random.getrandbits(32)))
+    print(f"  SEED={seed}", flush=True)
+    state = Search(brokers, seconds)
+    settings = hypothesis.settings(
+        max_examples=SEQUENCES_PER_SEED,
+        stateful_step_count=STEPS,
+        phases=[hypothesis.Phase.generate],
+        deadline=None,
+        database=None,
+        suppress_health_check=list(hypothesis.HealthCheck),
+    )
+    while not state.is_over():
+        stateful.run_state_machine_as_test(hypothesis.seed(seed)(state_machine(state)), settings=settings)
+        seed += 1
+    state.report()
+    deliberate.write_page()
+    assert not state.found, f"{len(state.found)} kinds of differences are not listed"

@@ -1,0 +1,116 @@
+"""Operations on topics and their configs."""
+
+import time
+
+from hypothesis import strategies as st
+
+from .client import error, mostly, operation, until, versions
+
+TOPIC_RESOURCE = 2
+# Only this topic is compacted. The moment of a compaction is free, so most operations leave it alone.
+COMPACTED = "c"
+TOPICS = mostly("a", "b")
+PARTITIONS = mostly(0, 1, 1, 1, 7)
+CONFIGS = [
+    ("compression.type", "gzip"),
+    ("compression.type", "zstd"),
+    ("compression.type", "uncompressed"),
+    ("compression.type", "brotli"),
+    ("max.message.bytes", "2000"),
+    ("max.message.bytes", "-5"),
+    ("message.timestamp.type", "LogAppendTime"),
+    ("message.timestamp.before.max.ms", "3600000"),
+    ("message.timestamp.after.max.ms", "86400000"),
+    ("retention.bytes", "many"),
+    ("no.such.config", "1"),
+]
+
+
+def describe(client, topic):
+    return client.call("Metadata", 12, topics=[{"name": client.name(topic)}], allow_auto_topic_creation=False).topics[0]
+
+
+def list_offset(client, topic, partition, timestamp, version=9, isolation=0, leader_epoch=-1):
+    wanted = {"partition_index": partition, "timestamp": timestamp, "current_leader_epoch": leader_epoch}
+    topics = [{"name": client.name(topic), "partitions": [wanted]}]
+    response = client.call("ListOffsets", version, replica_id=-1, isolation_level=isolation, topics=topics)
+    return response.topics[0].partitions[0]
+
+
+def wait_for_partitions(client, topic, count):
+    assert until(lambda: len(describe(client, topic).partitions) == count), f"{topic} lacks partitions"
+    assert until(lambda: all(list_offset(client, topic, index, -1).error_code == 0 for index in range(count)))
+
+
+def configs_of(client, topic, version=4):
+    resource = {"resource_type": TOPIC_RESOURCE, "resource_name": client.name(topic), "configuration_keys": None}
+    return client.call("DescribeConfigs", version, resources=[resource]).results[0]
+
+
+def set_configs(client, topic, configs, version=1):
+    """A value of None deletes a config. Returns when DescribeConfigs shows the change."""
+    changes = [
+        {"name": name, "config_operation": int(value is None), "value": value} for name, value in configs.items()
+    ]
+    resource = {"resource_type": TOPIC_RESOURCE, "resource_name": client.name(topic), "configs": changes}
+    code = client.call("IncrementalAlterConfigs", version, resources=[resource]).responses[0].error_code
+
+    def is_applied():
+        own = {config.name: config.value for config in configs_of(client, topic).configs if config.config_source == 1}
+        return all(own.get(name) == value for name, value in configs.items())
+
+    assert code or until(is_applied), f"{topic} does not get {configs}"
+    return code
+
+
+@operation(
+    topic=TOPICS, partitions=mostly(2, 1, 1, 0), config=st.none() | st.sampled_from(CONFIGS), version=versions(2, 7)
+)
+def create_topic(client, topic, partitions, config, version):
+    configs = [{"name": name, "value": value} for name, value in filter(None, [config])]
+    new = {"name": client.name(topic), "num_partitions": partitions, "replication_factor": 1, "configs": configs}
+    code = client.call("CreateTopics", version, topics=[new], timeout_ms=10_000).topics[0].error_code
+    if code == 0:
+        client.created_at[topic] = time.monotonic()
+        wait_for_partitions(client, topic, partitions)
+    return {"error": error(code)}
+
+
+def delete(client, topic, version=6):
+    name = client.name(topic)
+    response = client.call("DeleteTopics", version, topics=[{"name": name}], topic_names=[name], timeout_ms=10_000)
+    wait_for_partitions(client, topic, 0)
+    return {"error": error(response.responses[0].error_code)}
+
+
+@operation(topic=mostly("b", "a"), version=versions(1, 6))
+def delete_topic(client, topic, version):
+    return delete(client, topic, version)
+
+
+@operation(topic=TOPICS, partitions=st.sampled_from([2, 1]))
+def create_topic_again(client, topic, partitions):
+    delete(client, topic)
+    return create_topic(client, topic, partitions, None, 7)
+
+
+@operation(topic=TOPICS, count=st.sampled_from([3, 2, 1]), version=versions(0, 3))
+def create_partitions(client, topic, count, version):
+    topics = [{"name": client.name(topic), "count": count, "assignments": None}]
+    code = client.call("CreatePartitions", version, topics=topics, timeout_ms=10_000).results[0].error_code
+    if code == 0:
+        wait_for_partitions(client, topic, count)
+    return {"error": error(code)}
+
+
+@operation(topic=TOPICS, config=st.sampled_from(CONFIGS), deletes=mostly(False, True), version=versions(0, 1))
+def alter_config(client, topic, config, deletes, version):
+    name, value = config
+    return {"error": error(set_configs(client, topic, {name: None if deletes else value}, version))}
+
+
+@operation(topic=TOPICS, version=versions(1, 4))
+def describe_configs(client, topic, version):
+    result = configs_of(client, topic, version)
+    values = {config.name: config.value for config in result.configs if config.name in dict(CONFIGS)}
+    return {"error": error(result.error_code), **values}

@@ -296,9 +296,9 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
     /// Returns whether memory for the next frame is reserved. The first call for a frame requests
     /// the memory.
     fn reserve_memory(&mut self, size: usize) -> bool {
-        if let MemoryRequest::None = self.memory {
-            let (budget, limits) = (&self.shared.budget, &self.shared.limits);
-            let is_small = size <= limits.small_request_bytes && self.in_flight.is_empty();
+        let (budget, limits) = (&self.shared.budget, &self.shared.limits);
+        let is_small = size <= limits.small_request_bytes && self.in_flight.is_empty();
+        if is_small || matches!(self.memory, MemoryRequest::None) {
             let size = if is_small { 0 } else { size };
             self.memory = match budget.try_take(size) {
                 Some(memory) => MemoryRequest::Reserved(memory),

@@ -10,11 +10,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::model::{Settings, defaults};
 
-/// A response gets at most one of this many parts of the free memory. So clients that are slow to
-/// read never hold all of it: at last their responses fit into the sockets' buffers.
+/// A response gets at most a quarter of the free memory, or one batch. So the responses of slow
+/// clients get smaller, and eventually fit into the sockets' buffers.
 const SHARES: usize = 4;
-/// Memory is scarce when less than one of this many parts of a budget is free. For responses, that
-/// is when a share falls below 1 MiB, which clients fetch from one partition by default.
+/// Memory is scarce when less than 1/32 of a budget is free. A response then gets less than 1 MiB,
+/// which clients fetch from one partition by default.
 const SCARCE_BELOW: usize = 32;
 
 #[derive(Debug, Clone)]
@@ -121,18 +121,21 @@ impl MemoryBudget {
             total_kilobytes: self.total_kilobytes,
         }
     }
+
+    /// Returns a permit for `bytes` in place of `permit`. Waits if that is too small.
+    pub async fn resize(&self, mut permit: MemoryPermit, bytes: usize) -> MemoryPermit {
+        let held = permit.kilobytes.num_permits();
+        if let Some(excess) = held.checked_sub(cost(bytes) as usize) {
+            drop(permit.kilobytes.split(excess));
+            return permit;
+        }
+        // Requests that wait while they hold memory could block each other.
+        drop(permit);
+        self.clone().take(bytes).await
+    }
 }
 
 impl MemoryPermit {
-    /// Releases the memory beyond `bytes`.
-    pub fn shrink(&mut self, bytes: usize) {
-        let held = self.kilobytes.num_permits();
-        drop(
-            self.kilobytes
-                .split(held.saturating_sub(cost(bytes) as usize)),
-        );
-    }
-
     /// Whether this permit holds memory of a budget that is nearly used up.
     pub fn is_scarce(&self) -> bool {
         let free = self.kilobytes.semaphore().available_permits();

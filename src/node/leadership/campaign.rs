@@ -147,8 +147,8 @@ impl Campaign {
         }
     }
 
-    /// Starts the pauses between elections anew if a voter has returned. The earlier elections may
-    /// have failed for want of its vote, and it waits for this node if its own log is shorter.
+    /// Starts the pauses between elections anew if a voter has returned. Earlier elections may have
+    /// lacked its vote, and a voter with a shorter log waits for this node's campaign.
     pub fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
         let reached = view.reached();
         if self.elections > 0 && !reached.is_subset(&self.reached) {

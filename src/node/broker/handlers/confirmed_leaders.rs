@@ -20,7 +20,7 @@ pub struct ConfirmedLeaders<'a> {
 
 impl<'a> ConfirmedLeaders<'a> {
     /// Confirms the leaders of all partitions at once, so that a request needs one round trip.
-    pub async fn among(cluster: &'a Cluster, requested: Vec<PartitionName<'a>>) -> Self {
+    pub async fn confirm(cluster: &'a Cluster, requested: Vec<PartitionName<'a>>) -> Self {
         let mut confirmed = BTreeMap::new();
         for name in requested {
             if let Ok(partition) = cluster.partition(name.0, name.1) {

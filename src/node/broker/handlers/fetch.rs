@@ -102,15 +102,15 @@ async fn fetch(
         request,
         until: Instant::now() + wait_of(request),
     };
-    let Some((results, mut memory)) = fetch.poll().await else {
+    let Some((results, memory)) = fetch.poll().await else {
         return (FetchResponse::default(), None);
     };
     let hint = |topic: &FetchTopic, index| fetch.leader_hint(topic, index);
     let response = respond::respond(version, request, results, hint);
     let bytes = respond::record_bytes(&response);
     cx.stats.fetched_bytes.add(bytes as u64);
-    memory.shrink(bytes);
-    (response, Some(memory))
+    // The first batch is sent whole, even if it exceeds the reservation.
+    (response, Some(cx.outgoing.resize(memory, bytes).await))
 }
 
 fn wait_of(request: &FetchRequest) -> Duration {
@@ -187,7 +187,7 @@ impl Fetch<'_> {
     }
 
     async fn read(&self, replicas: &[Replica]) -> Option<(Vec<PartitionResult>, MemoryPermit)> {
-        let (limit, memory) = self.reserve_memory(self.most_bytes(replicas)).await?;
+        let (limit, memory) = self.reserve_memory(self.wanted_bytes(replicas)).await?;
         let mut budget = FetchBudget::new(limit);
         let mut results = Vec::with_capacity(replicas.len());
         for (replica, requested) in replicas.iter().zip(self.partitions()) {
@@ -205,7 +205,7 @@ impl Fetch<'_> {
     }
 
     /// The most bytes that the client wants of the partitions that have records for it.
-    fn most_bytes(&self, replicas: &[Replica]) -> usize {
+    fn wanted_bytes(&self, replicas: &[Replica]) -> usize {
         let wanted = replicas.iter().zip(self.partitions());
         let wanted = wanted.filter_map(|(replica, requested)| {
             let has_records = requested.fetch_offset < replica.as_ref().ok()?.offsets().log_end;

@@ -64,7 +64,7 @@ pub async fn handle(
         let partitions = topic.partitions.iter();
         names.extend(partitions.map(|requested| (topic.name.as_str(), requested.partition_index)));
     }
-    let leaders = ConfirmedLeaders::among(&cx.cluster, names).await;
+    let leaders = ConfirmedLeaders::confirm(&cx.cluster, names).await;
     let mut answers = Vec::new();
     let isolation = Isolation::of(request.isolation_level);
     for topic in &request.topics {

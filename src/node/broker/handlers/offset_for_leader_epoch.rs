@@ -25,7 +25,7 @@ pub async fn handle(
         let partitions = topic.partitions.iter();
         names.extend(partitions.map(|requested| (topic.topic.as_str(), requested.partition)));
     }
-    let leaders = ConfirmedLeaders::among(&cx.cluster, names).await;
+    let leaders = ConfirmedLeaders::confirm(&cx.cluster, names).await;
     respond(request, |topic, requested| {
         let name = (topic, requested.partition);
         let partition = leaders.get(name, requested.current_leader_epoch)?;

@@ -93,7 +93,7 @@ pub fn commit_code(
         Err(ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress)
     );
     match checked {
-        // A fenced member learns that first.
+        // Errors of the group take precedence, as in Kafka.
         Err(ResponseError::OffsetMetadataTooLarge) if stored.is_err() => code(stored),
         Err(error) if !is_unsure => error.code(),
         _ => code(stored),

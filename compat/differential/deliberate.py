@@ -40,13 +40,14 @@ def is_invalid_in_transaction(step, ours, kafka):
 
 
 def has_two_mistakes(step, ours, kafka):
-    mistakes = [step.get("acks") == 2, step.get("defect"), step.get("codec") == "zstd" and step["version"] < 7]
-    is_rejected = None not in errors(ours, kafka)
-    return is_rejected and (
-        sum(map(bool, mistakes)) > 1
-        or ours["error"] == "UNKNOWN_TOPIC_OR_PARTITION"
-        and kafka["error"] == "INVALID_CONFIG"
-    )
+    mistakes = [
+        step.get("acks") == 2,
+        step.get("defect"),
+        step.get("codec") == "zstd" and step["version"] < 7,
+        "UNKNOWN_TOPIC_OR_PARTITION" in errors(ours, kafka),
+        "INVALID_CONFIG" in errors(ours, kafka),
+    ]
+    return None not in errors(ours, kafka) and sum(map(bool, mistakes)) > 1
 
 
 DELIBERATE = [
@@ -76,6 +77,21 @@ DELIBERATE = [
         "A batch is validated before the coordinator is asked, so an invalid one adds no partition to a transaction. "
         "Kafka asks first. Both reject the batch.",
         is_invalid_in_transaction,
+    ),
+    Deliberate(
+        "append-time-from-a-client",
+        "A batch that claims to have the broker's timestamps is rejected. Kafka stores it if the topic has CreateTime.",
+        lambda step, ours, kafka: step.get("defect") == "log append time" and ours["error"] == "INVALID_TIMESTAMP",
+    ),
+    Deliberate(
+        "subscription-during-a-rebalance",
+        "During a rebalance, OffsetDelete goes by the topics that the members ask for now. Kafka goes by those of the "
+        "last generation.",
+        lambda step, ours, kafka: (
+            step["operation"] == "delete_offset"
+            and ours["state"] == kafka["state"] == "PreparingRebalance"
+            and set(errors(ours, kafka)) == {None, "GROUP_SUBSCRIBED_TO_TOPIC"}
+        ),
     ),
     Deliberate(
         "two-mistakes",

@@ -238,7 +238,8 @@ def fetch_offsets(client, topic, stable, version):
 def delete_offset(client, topic, partition):
     topics = [{"name": client.name(topic), "partitions": [{"partition_index": partition}]}]
     response = client.call("OffsetDelete", 0, group_id=client.name(GROUP), topics=topics)
-    return {"error": error(response.error_code or response.topics[0].partitions[0].error_code)}
+    code = response.error_code or response.topics[0].partitions[0].error_code
+    return {"error": error(code), "state": describe_group(client, 5)["state"]}
 
 
 def is_stored(client):

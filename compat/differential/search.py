@@ -90,8 +90,10 @@ def state_machine(search):
 
     def rule(name, strategies):
         def run(self, **arguments):
-            if self.comparison and not self.comparison.difference:
-                search.count(name, self.comparison.run({"operation": name, **arguments}))
+            step, comparison = {"operation": name, **arguments}, self.comparison
+            # Hypothesis fills up its first sequences with one step.
+            if comparison and not comparison.difference and comparison.steps[-2:] != [step] * 2:
+                search.count(name, comparison.run(step))
 
         return stateful.rule(**strategies)(run)
 

@@ -35,6 +35,9 @@ impl RecordError {
             Self::BadLength(_) | Self::Crc { .. } | Self::Decompression(_) => {
                 ResponseError::CorruptMessage
             }
+            Self::UnsupportedMagic(magic) if !(0..=1).contains(magic) => {
+                ResponseError::CorruptMessage
+            }
             Self::TooLarge { .. } | Self::ExpandsTooMuch => ResponseError::MessageTooLarge,
             Self::UnsupportedCompression(_) => ResponseError::UnsupportedCompressionType,
             // As in Kafka. Clients do not resend the batch.

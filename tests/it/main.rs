@@ -24,6 +24,7 @@ mod group;
 mod hostile;
 mod identity;
 mod imports;
+mod leader_epochs;
 mod lifecycle;
 mod load;
 mod metrics;

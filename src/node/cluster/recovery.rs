@@ -48,8 +48,8 @@ const ACCEPTED_FOR: Duration = Duration::from_mins(1);
 /// If a replica has not recovered after this time and its group has no leader, the group is
 /// reported as stuck. This is much longer than an election, which takes milliseconds.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
-/// A log that is lost with its term begins this many terms later for each loss. Clients ignore a leader
-/// whose epoch is lower than one that they have seen.
+/// A partition goes on this many terms later for each loss of records, because its last terms may have been known
+/// to the lost disks only. Clients notice the truncation only with a new leader epoch (KIP-320).
 const TERMS_PER_LOSS: u64 = 100_000;
 /// This file in the data directory means that the user accepts the loss of records.
 const ACCEPT_LOSS: &str = "accept-loss";
@@ -248,6 +248,7 @@ impl Recoverer {
         let reports = answers.clone().filter_map(|answer| answer.replica.clone());
         let reports = reports.filter(|report| nodes.members.contains(&report.member));
         let terms = answers.map(|answer| answer.announced_term);
+        let terms = terms.chain([self.term_of_last_loss(group.id())]);
         RecoveringReplica {
             own: ReplicaReport::of(group),
             others: nodes.all().filter(|node| *node != group.me()).collect(),
@@ -257,6 +258,10 @@ impl Recoverer {
                 .collect(),
             announced_term: terms.fold(self.cluster.leaders().term(group.id()), u64::max),
         }
+    }
+
+    fn term_of_last_loss(&self, id: GroupId) -> u64 {
+        self.cluster.image().loss(id).count * TERMS_PER_LOSS
     }
 
     fn conclusion(
@@ -271,7 +276,11 @@ impl Recoverer {
         let stuck = self.cluster.leadership(group.id()).leader.is_none()
             && replica.own.recovery != RecoveryState::Complete;
         match accepts {
-            AcceptLoss::Loss if conclusion.is_none() && stuck => replica.best_copy(),
+            AcceptLoss::Loss if conclusion.is_none() && stuck => {
+                // Each recorded loss raises the term, so a repetition would interrupt the election.
+                let is_known = |best: &RecoveryTarget| matches!(replica.own.recovery, RecoveryState::CatchesUp { to } if Some(to) <= best.end);
+                replica.best_copy().filter(|best| !is_known(best))
+            }
             _ => conclusion,
         }
     }
@@ -291,8 +300,10 @@ impl Recoverer {
         }
         if conclusion.may_lose_records && !id.is_metadata() {
             self.record_loss(group, log_end).await?;
-            if term == 0 && group.log().state().vote.is_none() {
-                term = self.cluster.image().loss(id).count * TERMS_PER_LOSS;
+            // If all logs are empty, the other replicas must still find the group unused. `force_voters` then
+            // raises the term.
+            if term > 0 || group.log().state().last.is_some() {
+                term = term.max(self.term_of_last_loss(id));
             }
         }
         group.recover(term, conclusion.end).await?;

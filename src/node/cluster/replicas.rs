@@ -245,7 +245,7 @@ impl Cluster {
         let named = partition.initialiser == me && partition.reassignment.since.is_empty();
         let is_new = group.log().state().last.is_none()
             && group.recovery() == RecoveryState::Complete
-            && partition.loss.is_none()
+            && self.image().loss(group.id()).is_none()
             && self.leadership(group.id()).epoch < 0;
         if named && is_new {
             let group = Arc::clone(group);

@@ -65,8 +65,8 @@ pub struct RecoveringReplica {
     /// Whether replicas are moving to other nodes, so that not every node in `others` is a voter.
     pub are_changing: bool,
     pub reports: BTreeMap<NodeId, ReplicaReport>,
-    /// The highest term that any node knows from a leader's announcement. Nodes ignore the leaders of lower
-    /// terms, also if every replica has lost that term.
+    /// The highest term that any node knows from a leader's announcement, or that of the last loss. Nodes
+    /// ignore the leaders of lower terms, also if every replica has lost that term.
     pub announced_term: u64,
 }
 
@@ -131,7 +131,8 @@ impl RecoveringReplica {
         others.filter(|node| !knows(node)).collect()
     }
 
-    /// A group is new if all logs are empty, none is damaged and no replica has voted.
+    /// A group is new if all logs are empty, none is damaged and no replica has voted. If a majority has lost its
+    /// disks, a group with records looks the same.
     fn conclusion_for_new_group(&self) -> Option<RecoveryTarget> {
         let unused = |report: &ReplicaReport| {
             let is_intact = matches!(
@@ -141,10 +142,11 @@ impl RecoveringReplica {
             report.last.is_none() && report.term == 0 && is_intact
         };
         let new = unused(&self.own) && self.reports.values().all(unused);
+        let lost = self.all().filter(|report| !report.knows_end()).count();
         new.then_some(RecoveryTarget {
             term: 0,
             end: None,
-            may_lose_records: false,
+            may_lose_records: 2 * lost > self.all().count(),
         })
     }
 

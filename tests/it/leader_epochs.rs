@@ -1,0 +1,104 @@
+//! The leader epoch rises after a loss of records, also if only the lost disks knew the last one (KIP-320).
+
+use std::fs;
+
+use chronik_dev::client::admin::{self, PartitionView};
+use chronik_dev::model::NodeId;
+use serde_json::Value;
+
+use crate::cluster::{SOON, others};
+use crate::produce;
+use crate::user::User;
+use crate::wait::until;
+
+/// A cluster with one partition.
+struct Orders {
+    user: User,
+    status: Value,
+}
+
+impl Orders {
+    fn create(nodes: u16, replicas: u16) -> Self {
+        let user = User::new();
+        let status = user.up(&["--nodes", &nodes.to_string()]);
+        let orders = Self { user, status };
+        orders.run(&format!(
+            "topic create orders --partitions 1 --replication-factor {replicas}"
+        ));
+        orders
+    }
+
+    fn run(&self, command: &str) {
+        self.user.ok(&command.split(' ').collect::<Vec<_>>());
+    }
+
+    /// The partition according to a broker that has just acked a record.
+    async fn partition(&self) -> PartitionView {
+        let mut brokers = self.status["bootstrap"]
+            .as_str()
+            .unwrap()
+            .split(',')
+            .cycle();
+        until("a leader takes a record", async || {
+            let broker = brokers.next().unwrap().parse().unwrap();
+            produce::one(broker, ("orders", 0), b"value", SOON).await?;
+            let view = admin::metadata(broker, None, SOON).await.unwrap();
+            Ok(view.topic("orders").unwrap().partitions[0].clone())
+        })
+        .await
+    }
+
+    /// Restarts the leader several times, and returns the last epoch.
+    async fn raise_epoch(&self) -> i32 {
+        for _ in 0..3 {
+            let leader = self.partition().await.leader.unwrap();
+            self.run(&format!("kill {leader}"));
+            self.run(&format!("start {leader}"));
+        }
+        self.partition().await.epoch
+    }
+
+    fn remove_disks(&self, nodes: &[NodeId]) {
+        for node in nodes {
+            let data = &self.status["nodes"][node.position()]["data_dir"];
+            fs::remove_dir_all(data.as_str().unwrap()).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_epoch_rises_although_another_node_remembers_an_old_one() {
+    let orders = Orders::create(3, 1);
+    let replica = orders.partition().await.replicas[0];
+    let (stale, current) = (others(replica)[0], others(replica)[1]);
+    orders.run(&format!("net partition {stale} {replica},{current}"));
+    let before = orders.raise_epoch().await;
+    orders.run(&format!("kill {replica},{current}"));
+    orders.remove_disks(&[replica]);
+    orders.run("net heal");
+    orders.run("start all");
+    assert!(orders.partition().await.epoch > before);
+}
+
+#[tokio::test]
+async fn the_epoch_rises_after_a_repair_from_an_old_copy() {
+    let orders = Orders::create(5, 3);
+    let replicas = orders.partition().await.replicas;
+    orders.run(&format!("kill {}", replicas[0]));
+    let before = orders.raise_epoch().await;
+    orders.run("down");
+    orders.remove_disks(&replicas[1..]);
+    orders.run("up -d");
+    orders.run("repair --accept-loss");
+    assert!(orders.partition().await.epoch > before);
+}
+
+#[tokio::test]
+async fn the_epoch_rises_after_all_replicas_have_lost_their_disks() {
+    let orders = Orders::create(7, 3);
+    let before = orders.partition().await;
+    orders.run("down");
+    orders.remove_disks(&before.replicas);
+    orders.run("up -d");
+    assert!(orders.partition().await.epoch > before.epoch);
+}

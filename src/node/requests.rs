@@ -51,6 +51,7 @@ impl PeerHandler for PeerRequestRouter {
             | PeerMethod::Repair
             | PeerMethod::CanLead
             | PeerMethod::ForwardReadIndex
+            | PeerMethod::ForwardBroker
             | PeerMethod::Quorum
             | PeerMethod::Elect => {
                 let mut started = self.cluster.subscribe();

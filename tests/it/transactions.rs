@@ -179,7 +179,14 @@ impl<'a> Producer<'a> {
 
 /// Reads a partition with `read_committed` up to its last stable offset.
 async fn read(cluster: &Cluster, partition: u32) -> Result<Vec<String>, String> {
-    let leader = cluster.leader(TOPIC, partition).await;
+    read_from(cluster, cluster.leader(TOPIC, partition).await, partition).await
+}
+
+async fn read_from(
+    cluster: &Cluster,
+    leader: NodeId,
+    partition: u32,
+) -> Result<Vec<String>, String> {
     let options = FetchOptions {
         bytes: 1,
         wait: SOON / 100,
@@ -233,9 +240,9 @@ async fn shows(cluster: &Cluster, expected: &[&str]) {
     }
 }
 
-/// Commits while the coordinator cannot reach the leader of one partition, and kills it before that
-/// partition has its marker.
-async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Producer<'_>) {
+/// Commits while the coordinator cannot reach the only replica of one partition, and kills it before that
+/// partition has its marker. Returns the partition.
+async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Producer<'_>) -> u32 {
     let killed = coordinator(cluster).await;
     let (partition, leader) = until("a partition with another leader", async || {
         for partition in 0..PARTITIONS {
@@ -247,9 +254,12 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
         Err(format!("{killed} leads all partitions"))
     })
     .await;
+    move_to(cluster, (TOPIC, partition), &[leader]).await;
     let before = read(cluster, partition).await.unwrap();
-    cluster.run(&format!("net cut {killed}..{leader}")).await;
-    cluster.run(&format!("net cut {leader}..{killed}")).await;
+    let rest = others(leader);
+    cluster
+        .run(&format!("net partition {leader} {},{}", rest[0], rest[1]))
+        .await;
     assert_eq!(producer.end(true).await, Ok(()));
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![ID]);
     let api = (ApiKey::DescribeTransactions, 0);
@@ -259,10 +269,37 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
     };
     let state = &described.transaction_states[0].transaction_state;
     assert_eq!(&**state, "PrepareCommit");
-    assert_eq!(read(cluster, partition).await, Ok(before));
+    assert_eq!(read_from(cluster, leader, partition).await, Ok(before));
     cluster.run(&format!("kill {killed}")).await;
     cluster.run("net heal").await;
     assert!(others(killed).contains(&coordinator(cluster).await));
+    partition
+}
+
+#[tokio::test]
+async fn a_transaction_commits_on_a_new_topic_while_one_link_is_cut() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let mut producer = Producer::start(&cluster).await;
+    let coordinator = coordinator(&cluster).await;
+    let controller = cluster.view(coordinator).await.unwrap().controller;
+    let other = others(coordinator)
+        .into_iter()
+        .find(|node| Some(*node) != controller);
+    cluster
+        .run(&format!("net cut {}..{coordinator}", other.unwrap()))
+        .await;
+    until("the third node leads the metadata", async || {
+        let now = cluster.view(coordinator).await?.controller;
+        let third = now.filter(|node| *node != coordinator);
+        third.ok_or(format!("{now:?} leads"))
+    })
+    .await;
+    cluster
+        .run("topic create orders --partitions 3 --replication-factor 1")
+        .await;
+    producer.write("a").await.unwrap();
+    producer.end(true).await.unwrap();
+    shows(&cluster, &["a"]).await;
 }
 
 #[tokio::test]
@@ -287,11 +324,12 @@ async fn committed_transactions_are_complete() {
     shows(&cluster, &["a", "b"]).await;
 
     second.write("c").await.unwrap();
-    commit_with_a_killed_coordinator(&cluster, &mut second).await;
+    let moved = commit_with_a_killed_coordinator(&cluster, &mut second).await;
     shows(&cluster, &["a", "b", "c"]).await;
 
     second.write("d").await.unwrap();
     cluster.run("start all").await;
+    move_to(&cluster, (TOPIC, moved), &NODES).await;
     cluster.run("kill all").await;
     cluster.run("start all").await;
     cluster.in_sync(TOPIC).await;
@@ -338,9 +376,13 @@ async fn a_producer_aborts_and_goes_on_after_a_timeout() {
 
 /// Moves partition 0 of a topic to the first node alone.
 async fn keep_one_replica(cluster: &Cluster, topic: &str) {
+    move_to(cluster, (topic, 0), &NODES[..1]).await;
+}
+
+async fn move_to(cluster: &Cluster, (topic, partition): (&str, u32), replicas: &[NodeId]) {
     let admin = cluster.controller().await;
     until("the move begins", async || {
-        let sent = admin.reassign(topic, 0, Some(&NODES[..1])).await;
+        let sent = admin.reassign(topic, partition, Some(replicas)).await;
         sent.map_err(|error| error.to_string())
     })
     .await;

@@ -38,21 +38,22 @@ pub async fn run_node_maintenance(
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let alive = tokio::select! {
-            changed = status.changed() => changed.is_ok(),
-            changed = noop_term.changed() => changed.is_ok(),
-            changed = peers.changed() => changed.is_ok(),
-            _ = tick.tick() => {
-                ticks.send_modify(|count| *count += 1);
-                cluster.context.gossip.announce_all();
-                cluster.repeat_commit_indexes().await;
-                if announcer.leads() {
-                    cluster.replace_initialisers(&mut replacer);
-                } else {
-                    replacer = InitialiserReplacer::default();
-                }
-                true
-            }
-        };
+                    changed = status.changed() => changed.is_ok(),
+                    changed = noop_term.changed() => changed.is_ok(),
+                    changed = peers.changed() => changed.is_ok(),
+                    _ = tick.tick() => {
+                        ticks.send_modify(|count| *count += 1);
+                        cluster.context.gossip.announce_all();
+        cluster.context.gossip.forward_announcements();
+                        cluster.repeat_commit_indexes().await;
+                        if announcer.leads() {
+                            cluster.replace_initialisers(&mut replacer);
+                        } else {
+                            replacer = InitialiserReplacer::default();
+                        }
+                        true
+                    }
+                };
         if !alive {
             return;
         }

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use kafka_protocol::ResponseError;
 use tokio::time::timeout_at;
 
 use super::Cluster;
@@ -157,7 +156,8 @@ impl Cluster {
     /// Whether a read barrier succeeds with a read index that a peer gets from the metadata leader. It serves one
     /// request and does not end a fence, because this node still gets no changes.
     pub async fn confirm_metadata_through_peer(&self) -> bool {
-        let Some(peer) = self.peer_with_controller() else {
+        let last_known = self.context.leaders.get(GroupId::METADATA);
+        let Some(peer) = last_known.and_then(|info| self.peer_reaching(info.leader?)) else {
             return false;
         };
         let barrier = async {
@@ -171,31 +171,6 @@ impl Cluster {
     pub(super) async fn forward_read_index(&self) -> Option<u64> {
         self.while_reaching(self.controller()?, self.metadata_read_index())
             .await
-    }
-
-    /// A peer that reaches both this node and the last known metadata leader.
-    fn peer_with_controller(&self) -> Option<NodeId> {
-        let leader = self.context.leaders.get(GroupId::METADATA)?.leader?;
-        let table = self.context.peers.borrow();
-        let mut others = table.peers.iter().filter(|(node, _)| **node != leader);
-        let (node, _) = others.find(|(node, peer)| {
-            table.reaches(self.spec.node, **node) && peer.reaches.contains(&leader)
-        })?;
-        Some(*node)
-    }
-
-    /// The result of `work`. `None` if it fails, or as soon as `node` is out of reach.
-    async fn while_reaching<T>(
-        &self,
-        node: NodeId,
-        work: impl Future<Output = Result<T, ResponseError>>,
-    ) -> Option<T> {
-        let mut peers = self.context.peers.clone();
-        tokio::select! {
-            biased;
-            _ = peers.wait_for(|peers| !peers.reaches(self.spec.node, node)) => None,
-            result = work => result.ok(),
-        }
     }
 
     /// Repeats [`Self::confirm_metadata`] until it succeeds, for `timeout` but at least for a tick.

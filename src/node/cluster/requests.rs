@@ -38,6 +38,10 @@ pub async fn handle_request(
         PeerMethod::Repair => cluster.answer_recovery(from, &payload).await,
         PeerMethod::CanLead => can_lead(&cluster),
         PeerMethod::ForwardReadIndex => forward_read_index(&cluster).await,
+        PeerMethod::ForwardBroker => {
+            let response = cluster.forward_to_broker(payload).await;
+            response.ok_or_else(|| "this node gets no response from that broker".to_owned())
+        }
         PeerMethod::Quorum => describe_quorum(&cluster),
         PeerMethod::Elect => hand_over(&cluster, &payload).await,
         _ => Err("not a request to the node".to_owned()),

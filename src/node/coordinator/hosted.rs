@@ -104,7 +104,10 @@ impl<M: StateMachine> HostedCoordinators<M> {
         let topic = image.topic(self.topic.name);
         let topic = topic.ok_or(ResponseError::CoordinatorNotAvailable)?;
         let partition = partition_of(key, topic.partitions.len() as u32);
-        let leader = self.cluster.leadership(topic.group(partition)).leader;
+        let leader = self
+            .cluster
+            .advertised_leadership(topic.group(partition))
+            .leader;
         leader.ok_or(ResponseError::CoordinatorNotAvailable)
     }
 

@@ -39,6 +39,20 @@ impl GossipSender {
         self.send_to_all(&GossipMessage::Leaders(self.leaders.own(self.boot)));
     }
 
+    /// Passes the announcements of other leaders on to the peers that receive nothing from them.
+    pub fn forward_announcements(&self) {
+        let table = self.links.peers().borrow().clone();
+        let alive = table.peers.iter().filter(|(_, peer)| peer.alive);
+        for (node, peer) in alive.clone() {
+            let cut_off = alive
+                .clone()
+                .filter(|(other, _)| *other != node && !peer.receives_from.contains(other));
+            for boot in cut_off.filter_map(|(_, other)| other.boot) {
+                self.send([*node], &GossipMessage::Leaders(self.leaders.own(boot)));
+            }
+        }
+    }
+
     /// Repeats this node's announcements to a peer that has reconnected.
     pub fn announce_all_to(&self, peer: NodeId) {
         self.send([peer], &GossipMessage::Leaders(self.leaders.own(self.boot)));

@@ -88,7 +88,7 @@ impl LeaderTable {
         self.0.borrow().get(&group).map_or(0, |info| info.term)
     }
 
-    /// The latest announcements of this process (`boot`): for the groups that it leads, and for
+    /// The latest announcements of the process `boot`: for the groups that it leads, and for
     /// those that have had no new leader since it stepped down. A step-down has to be repeated too:
     /// a peer that missed it would wait for the old leader for ever.
     pub fn own(&self, boot: BootId) -> Vec<LeaderInfo> {

@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn an_unknown_method_is_an_error() {
-        for method in [-1, PeerMethod::ForwardReadIndex as i32 + 1] {
+        for method in [-1, PeerMethod::ForwardBroker as i32 + 1] {
             let frame = Frame {
                 method,
                 ..Frame::default()

@@ -82,7 +82,7 @@ async fn write_markers(cluster: &Cluster, pending: &mut PendingMarkers) {
             is_deleted = true;
             continue;
         };
-        let leadership = cluster.leadership(group);
+        let leadership = cluster.advertised_leadership(group);
         if let Some(leader) = leadership.leader {
             let partitions = by_leader.entry(leader).or_default();
             partitions.insert((topic.clone(), *index));

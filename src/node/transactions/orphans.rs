@@ -146,7 +146,7 @@ impl TransactionCoordinators {
     ) -> Result<Vec<i64>, ResponseError> {
         let cluster = &self.hosted.cluster;
         let node = cluster
-            .leadership(group)
+            .advertised_leadership(group)
             .leader
             .ok_or(ResponseError::CoordinatorNotAvailable)?;
         let partition = Bytes::copy_from_slice(&group.partition.to_be_bytes());

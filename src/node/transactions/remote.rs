@@ -1,4 +1,4 @@
-//! Kafka requests between nodes, over the link between them.
+//! Kafka requests between nodes, over the links between them.
 
 use std::time::Duration;
 
@@ -7,7 +7,6 @@ use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 
 use crate::model::NodeId;
 use crate::node::cluster::Cluster;
-use crate::node::link::PeerMethod;
 use crate::protocol::frame::{decode_response, encode_request};
 
 /// Bytes of the length at the start of an encoded frame. The link has its own.
@@ -28,8 +27,8 @@ pub async fn call_broker(
     let frame = encode_request(key, version, 0, "", request);
     let frame = frame.map_err(|error| failed(error.to_string()))?;
     let payload = frame.slice(LENGTH..);
-    let response = cluster.call(node, PeerMethod::Broker, payload, timeout);
-    let response = response.await.map_err(|error| failed(error.to_string()))?;
+    let response = cluster.call_broker(node, payload, timeout).await;
+    let response = response.ok_or_else(|| failed("no response".to_owned()))?;
     let response = decode_response(key, version, response);
     response
         .map(|(_, body)| body)

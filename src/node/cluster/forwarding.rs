@@ -1,0 +1,68 @@
+//! Sends requests through a third node while the direct link is broken.
+
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+
+use super::Cluster;
+use crate::model::NodeId;
+use crate::node::link::PeerMethod;
+
+/// The sender has its own timeout; this one ends the wait if the sender has gone.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Cluster {
+    /// Sends a Kafka request, without its length, to the broker of another node. `None` without a response; the
+    /// request may have had its effect.
+    pub async fn call_broker(
+        &self,
+        node: NodeId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Option<Bytes> {
+        let is_reached = self.context.peers.borrow().reaches(self.spec.node, node);
+        let (next, method, payload) = if is_reached {
+            (node, PeerMethod::Broker, request)
+        } else {
+            let payload = [&node.0.to_be_bytes()[..], &request[..]].concat();
+            (
+                self.peer_reaching(node)?,
+                PeerMethod::ForwardBroker,
+                payload.into(),
+            )
+        };
+        self.while_reaching(next, self.call(next, method, payload, timeout))
+            .await
+    }
+
+    /// Passes on a request of [`Self::call_broker`].
+    pub(super) async fn forward_to_broker(&self, mut payload: Bytes) -> Option<Bytes> {
+        let node = NodeId(payload.try_get_u64().ok()?);
+        let response = self.call(node, PeerMethod::Broker, payload, FORWARD_TIMEOUT);
+        self.while_reaching(node, response).await
+    }
+
+    /// A peer that reaches both this node and `target`.
+    pub(super) fn peer_reaching(&self, target: NodeId) -> Option<NodeId> {
+        let table = self.context.peers.borrow();
+        let mut others = table.peers.iter().filter(|(node, _)| **node != target);
+        let (node, _) = others.find(|(node, peer)| {
+            table.reaches(self.spec.node, **node) && peer.reaches.contains(&target)
+        })?;
+        Some(*node)
+    }
+
+    /// The result of `work`. `None` if it fails, or as soon as `node` is out of reach.
+    pub(super) async fn while_reaching<T, E>(
+        &self,
+        node: NodeId,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Option<T> {
+        let mut peers = self.context.peers.clone();
+        tokio::select! {
+            biased;
+            _ = peers.wait_for(|peers| !peers.reaches(self.spec.node, node)) => None,
+            result = work => result.ok(),
+        }
+    }
+}

@@ -31,13 +31,27 @@ KAFKA_SETTINGS = [
 ]
 
 
+def accepts(binary, setting):
+    """$CHRONIK_BIN may be an earlier version, which lacks some settings."""
+    try:
+        with Cluster(binary, 1, [setting]):
+            return True
+    except AssertionError:
+        print(f"  our node does not start with {setting}, and runs without it")
+        return False
+
+
 def cases(binary):
     folder = INSTALLED / "differential"
     pypi(*PACKAGES)(folder, None)
     sys.path.append(str(folder))
     from . import comparison, search
 
-    with Cluster(binary, 1, SETTINGS) as ours, Cluster(binary, 1, SETTINGS + KAFKA_SETTINGS, engine(NEWEST)) as kafka:
+    own_settings = [setting for setting in SETTINGS if accepts(binary, setting)]
+    with (
+        Cluster(binary, 1, own_settings) as ours,
+        Cluster(binary, 1, SETTINGS + KAFKA_SETTINGS, engine(NEWEST)) as kafka,
+    ):
         brokers = comparison.Brokers(ours, kafka)
         if "SEQUENCE" in os.environ:
             yield os.environ["SEQUENCE"], partial(comparison.check_stored, brokers, Path(os.environ["SEQUENCE"]))

@@ -5,13 +5,18 @@ Each has a file of its name in sequences/, whose last step has to show it.
 
 import textwrap
 from collections import namedtuple
+from itertools import permutations
 from pathlib import Path
+
+from .producers import NEW
+from .topics import COMPACTED
 
 # `applies` takes the step, what our node's client observed, and what Kafka's did.
 Deliberate = namedtuple("Deliberate", "name reason applies")
 
 
 OUT_OF_ORDER = "OUT_OF_ORDER_SEQUENCE_NUMBER"
+TOLERATED_DEFECTS = ("no max timestamp", "last timestamp as max")
 INVALID_BATCH = (
     "INVALID_TIMESTAMP",
     "INVALID_RECORD",
@@ -29,25 +34,36 @@ def begins_with_gap(ours, kafka):
     return ours.get("begins with a gap") and kafka.get("begins with a gap")
 
 
+def mistakes(step):
+    """For each mistake that a request may have, the errors that report it."""
+    records = step.get("records", [])
+    possible = {
+        ("INVALID_REQUIRED_ACKS",): step.get("acks") == 2,
+        (*INVALID_BATCH, "UNKNOWN_SERVER_ERROR"): step.get("defect") not in (None, *TOLERATED_DEFECTS),
+        ("INVALID_RECORD",): step.get("topic") == COMPACTED and any(key is None for key, _, _ in records),
+        ("INVALID_TIMESTAMP",): any(time not in range(5000) for _, _, time in records),
+        ("MESSAGE_TOO_LARGE",): [size for _, size, _ in records].count(900) > 2,
+        ("UNSUPPORTED_COMPRESSION_TYPE",): step.get("codec") == "zstd" and step["version"] < 7,
+        ("INVALID_CONFIG",): step.get("config"),
+    }
+    return [names for names, is_made in possible.items() if is_made]
+
+
 def is_invalid_in_transaction(step, ours, kafka):
-    """Kafka finds the same mistake, or one of the transaction in a batch that may be invalid."""
-    if "transaction" not in ours or ours["error"] not in INVALID_BATCH:
+    """Kafka finds a mistake of the batch and adds the partition, or finds one of the transaction."""
+    of_batch = sum(mistakes(step), ())
+    if not ours.get("transaction is unchanged") or ours["error"] not in of_batch:
         return False
-    if kafka.get("error") == ours["error"]:
-        return step["producer"] == "new protocol" and kafka["transaction"]["state"] == "Ongoing"
-    is_odd = any(key is None or size == 900 or time not in range(5000) for key, size, time in step["records"])
-    return is_odd and kafka.get("error") in ("INVALID_TXN_STATE", "INVALID_PRODUCER_EPOCH", "TRANSACTION_ABORTABLE")
+    if kafka.get("error") in of_batch:
+        return step["producer"] == NEW and not kafka["transaction is unchanged"]
+    return kafka.get("error") in ("INVALID_TXN_STATE", "INVALID_PRODUCER_EPOCH", "TRANSACTION_ABORTABLE")
 
 
 def has_two_mistakes(step, ours, kafka):
-    mistakes = [
-        step.get("acks") == 2,
-        step.get("defect"),
-        step.get("codec") == "zstd" and step["version"] < 7,
-        "UNKNOWN_TOPIC_OR_PARTITION" in errors(ours, kafka),
-        "INVALID_CONFIG" in errors(ours, kafka),
-    ]
-    return None not in errors(ours, kafka) and sum(map(bool, mistakes)) > 1
+    made = mistakes(step) + [("UNKNOWN_TOPIC_OR_PARTITION",)] * (kafka.get("exists") is False)
+    own, other = errors(ours, kafka)
+    is_rest_equal = {**ours, "error": None} == {**kafka, "error": None}
+    return is_rest_equal and any(own in first and other in second for first, second in permutations(made, 2))
 
 
 DELIBERATE = [
@@ -55,15 +71,34 @@ DELIBERATE = [
         "first-sequence-number",
         "A producer's first batch in a partition must have sequence number 0, because another one means that a batch "
         "before it was rejected. Kafka accepts any number, unless the producer uses the transactions of KIP-890.",
-        lambda step, ours, kafka: begins_with_gap(ours, kafka) and errors(ours, kafka) == (OUT_OF_ORDER, None),
+        lambda step, ours, kafka: (
+            begins_with_gap(ours, kafka)
+            and not kafka["records were deleted"]
+            and errors(ours, kafka) == (OUT_OF_ORDER, None)
+        ),
     ),
     Deliberate(
         "producer-older-than-its-topic",
         "A producer that is older than a topic may begin at any sequence number, so that it goes on after the topic "
-        "was created again. Kafka rejects that in the transactions of KIP-890.",
+        "was created again. So may any producer after the log start has moved. Kafka rejects that in "
+        "the transactions of KIP-890.",
         lambda step, ours, kafka: (
-            begins_with_gap(ours, kafka) and ours["new topic"] and errors(ours, kafka) == (None, OUT_OF_ORDER)
+            begins_with_gap(ours, kafka)
+            and ours["records were deleted"]
+            and step.get("producer") == NEW
+            and errors(ours, kafka) == (None, OUT_OF_ORDER)
         ),
+    ),
+    Deliberate(
+        "retry-of-an-ended-transaction",
+        "A batch of an ended transaction that arrives again has no effect. Kafka then rejects the producer's next "
+        "batch, although its sequence number is right.",
+        lambda step, ours, kafka: ours.get("follows a late retry") and errors(ours, kafka) == (None, OUT_OF_ORDER),
+    ),
+    Deliberate(
+        "largest-timestamp-of-a-deleted-record",
+        "ListOffsets returns no offset below the log start. Kafka does so for the largest timestamp (KIP-734).",
+        lambda step, ours, kafka: kafka.get("is deleted") and not ours["error"] and not ours["is deleted"],
     ),
     Deliberate(
         "unreadable-batch",
@@ -89,13 +124,14 @@ DELIBERATE = [
         "last generation.",
         lambda step, ours, kafka: (
             step["operation"] == "delete_offset"
-            and ours["state"] == kafka["state"] == "PreparingRebalance"
+            and ours.get("state") == kafka.get("state") == "PreparingRebalance"
+            and ours["is subscribed"] == bool(ours["error"])
             and set(errors(ours, kafka)) == {None, "GROUP_SUBSCRIBED_TO_TOPIC"}
         ),
     ),
     Deliberate(
         "two-mistakes",
-        "A produce request or a change of a config that has two mistakes may get the error for the other one.",
+        "If a produce request or a change of a config has two mistakes, the brokers may report different ones.",
         has_two_mistakes,
     ),
 ]

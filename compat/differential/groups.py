@@ -10,11 +10,12 @@ from kafka.protocol.consumer.metadata import ConsumerProtocolSubscription
 
 from .client import error, mostly, operation, until, versions
 from .producers import NEW, TRANSACTIONAL, ZOMBIES, identity, session_of
-from .topics import PARTITIONS, TOPICS
+from .topics import COMPACTED, GROUP, PARTITIONS, TOPICS
 
-GROUP = "group"
 STATIC = ("s", "t")
-MEMBERS = st.sampled_from(["x", "y", *STATIC])
+NAMES = ["x", "y", *STATIC]
+# A number chooses among the members that have an id, so that most requests come from one of those.
+MEMBERS = st.sampled_from([0, 1, 2] * 4 + NAMES)
 # Added to the generation that a member knows.
 DRIFTS = mostly(0, 0, -1, 1)
 # No timer of a group runs out during a sequence.
@@ -29,10 +30,19 @@ class Member:
     # The ids of all members, if this one is the group leader.
     led: tuple = ()
     pending: object = None
+    # Its subscription in the last generation, and in its last JoinGroup request.
+    topic: str = ""
+    requested_topic: str = ""
 
 
 def member_of(client, name):
     return client.members.setdefault(name, Member())
+
+
+def chosen(client, member):
+    """The name for a value of MEMBERS."""
+    names = [name for name, state in client.members.items() if state.id] or NAMES
+    return names[member % len(names)] if isinstance(member, int) else member
 
 
 def name_of(client, member_id):
@@ -64,6 +74,7 @@ def joined(member, response):
             member.id = ""
         return {"error": error(response.error_code)}
     member.id, member.generation, member.protocol = response.member_id, response.generation_id, response.protocol_name
+    member.topic = member.requested_topic
     member.led = tuple(one.member_id for one in response.members)
     # The broker may choose any member as the group leader, so that is not compared.
     return {"generation": response.generation_id, "protocol": response.protocol_name}
@@ -74,7 +85,7 @@ def synced(response):
 
 
 @operation(
-    member=MEMBERS,
+    member=st.sampled_from(NAMES),
     restarts=mostly(False, True),
     protocol=mostly("range", "range", "range", "sticky"),
     topic=TOPICS,
@@ -96,6 +107,7 @@ def join_group(client, member, restarts, protocol, topic, session, version):
         if error(response.error_code) != "MEMBER_ID_REQUIRED":
             return {"error": error(response.error_code)}
         state.id = response.member_id
+    state.requested_topic = topic
     state.pending = client.send("JoinGroup", version, **member_fields(client, member), **fields)
     assert until(lambda: state.pending.has_arrived() or describe_group(client, 5)["state"] == "PreparingRebalance")
     return {}
@@ -131,6 +143,7 @@ def rejoin_all(client):
 
 @operation(member=MEMBERS, drift=DRIFTS, version=versions(0, 4))
 def heartbeat(client, member, drift, version):
+    member = chosen(client, member)
     generation = member_of(client, member).generation + drift
     return {
         "error": error(
@@ -141,7 +154,7 @@ def heartbeat(client, member, drift, version):
 
 @operation(member=MEMBERS, version=versions(0, 5))
 def leave_group(client, member, version):
-    fields = member_fields(client, member)
+    fields = member_fields(client, chosen(client, member))
     instance = fields.pop("group_instance_id")
     response = client.call(
         "LeaveGroup", version, **fields, members=[{"member_id": fields["member_id"], "group_instance_id": instance}]
@@ -187,14 +200,24 @@ def commit_fields(client, member, drift, topic, partition, offset, metadata):
     topics = [{"name": client.name(topic), "partitions": [change]}]
     if member is None:
         return -1, {"group_id": client.name(GROUP), "member_id": "", "topics": topics}
+    member = chosen(client, member)
     return member_of(client, member).generation + drift, {**member_fields(client, member), "topics": topics}
+
+
+def commit_result(client, response):
+    found = error(response.topics[0].partitions[0].error_code)
+    if found == "OFFSET_METADATA_TOO_LARGE":
+        # Such a commit may create the group. Apache Kafka shows it only after the coordinator's next write.
+        _, fields = commit_fields(client, None, 0, COMPACTED, 0, 0, 0)
+        client.call("OffsetCommit", 8, **{**fields, "group_id": "other"})
+    return {"error": found}
 
 
 @operation(**COMMIT, version=versions(2, 9))
 def commit_offset(client, version, **commit):
     generation, fields = commit_fields(client, **commit)
     response = client.call("OffsetCommit", version, generation_id_or_member_epoch=generation, **fields)
-    return {"error": error(response.topics[0].partitions[0].error_code)}
+    return commit_result(client, response)
 
 
 @operation(producer=TRANSACTIONAL, zombie=ZOMBIES, **COMMIT, version=versions(0, 4))
@@ -208,7 +231,7 @@ def commit_offset_in_transaction(client, producer, zombie, version, **commit):
     response = client.call(
         "TxnOffsetCommit", 5 if producer == NEW else version, generation_id=generation, **transaction, **fields
     )
-    return {"error": error(response.topics[0].partitions[0].error_code)}
+    return commit_result(client, response)
 
 
 @operation(topic=st.none() | TOPICS, stable=st.booleans(), version=versions(2, 9))
@@ -239,9 +262,20 @@ def delete_offset(client, topic, partition):
     topics = [{"name": client.name(topic), "partitions": [{"partition_index": partition}]}]
     response = client.call("OffsetDelete", 0, group_id=client.name(GROUP), topics=topics)
     code = response.error_code or response.topics[0].partitions[0].error_code
-    return {"error": error(code), "state": describe_group(client, 5)["state"]}
+    group = describe_group(client, 5)
+    listed = [name for name, _, _ in group["members"]]
+    subscribed = [
+        member.requested_topic if member.pending else member.topic
+        for name, member in client.members.items()
+        if member.pending or name in listed
+    ]
+    return {"error": error(code), "state": group["state"], "is subscribed": topic in subscribed}
 
 
 def is_stored(client):
     """Whether the group would survive a restart of its coordinator as it is."""
-    return not is_waiting(client) and describe_group(client, 5)["state"] in ("Stable", "Empty", "Dead")
+    group = describe_group(client, 5)
+    if group["state"] == "Empty" and group["protocol"] == ("", ""):
+        # A group that never had members is stored only with its offsets, which may be in an open transaction.
+        return any(offset >= 0 or code for _, _, offset, _, code in fetch_offsets(client, "a", True, 7)["offsets"])
+    return not is_waiting(client) and group["state"] in ("Stable", "Empty", "Dead")

@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from . import batches
 from .client import error, mostly, operation, until, versions
-from .records import LATEST, read_all, read_compacted
-from .topics import COMPACTED, PARTITIONS, TOPICS, list_offset, set_configs
+from .records import EARLIEST, LATEST, read_all, read_compacted
+from .topics import COMPACTED, PARTITIONS, TOPICS, exists, list_offset, set_configs
 
 IDEMPOTENT, OLD, NEW = "idempotent", "old protocol", "new protocol"
 TRANSACTIONAL = st.sampled_from([OLD, NEW])
@@ -26,6 +26,8 @@ class Session:
     # For each partition, the next sequence number and the last acknowledged batch.
     sequences: dict = field(default_factory=dict)
     last_batches: dict = field(default_factory=dict)
+    # The partitions whose last batch belongs to an ended transaction, each with whether it was sent again.
+    ended: dict = field(default_factory=dict)
 
 
 def session_of(client, producer, zombie=False):
@@ -80,7 +82,7 @@ def send(client, topic, partition, batch, version, transactional_id=None, acks=-
         "Produce", version, transactional_id=transactional_id, acks=acks, timeout_ms=10_000, topic_data=topics
     )
     result = response.responses[0].partition_responses[0]
-    return {"error": error(result.error_code), "offset": result.base_offset}
+    return {"error": error(result.error_code), "offset": result.base_offset, "exists": exists(client, topic, partition)}
 
 
 @operation(
@@ -111,10 +113,15 @@ def send_in_sequence(client, producer, session, place, records, sequence, versio
     is_retry = sequence == "retry" and place in session.last_batches
     batch = session.last_batches[place] if is_retry else batch
     result = {"begins with a gap": not is_known(client, session, *place) and batches.first_sequence(batch) > 0}
-    result["new topic"] = client.created_at.get(place[0], 0) > session.created_at
+    is_new_topic = client.created_at.get(place[0], 0) > session.created_at
+    result["records were deleted"] = is_new_topic or list_offset(client, *place, EARLIEST).offset > 0
+    result["follows a late retry"] = session.ended.get(place, False)
+    if is_retry and place in session.ended:
+        session.ended[place] = True
     result |= send(client, *place, batch, version, client.name(producer) if is_transactional else None)
     if not result["error"] and not is_retry:
         session.sequences[place], session.last_batches[place] = first + len(records), batch
+        session.ended.pop(place, None)
     return result
 
 
@@ -158,10 +165,12 @@ def produce_in_transaction(client, producer, topic, partition, records, sequence
         and (refusal := add_partition(client, producer, session, topic, partition, version % 4))
     ):
         return {"error": refusal, "request": "AddPartitionsToTxn"}
+    before = describe_transaction(client, producer)
     result = send_in_sequence(
         client, producer, session, (topic, partition), records, sequence, 12 if producer == NEW else version
     )
-    return {**result, "transaction": describe_transaction(client, producer)}
+    after = describe_transaction(client, producer)
+    return {**result, "transaction": after, "transaction is unchanged": after == before}
 
 
 @operation(producer=TRANSACTIONAL, commits=st.booleans(), zombie=ZOMBIES, version=versions(0, 4))
@@ -171,6 +180,8 @@ def end_transaction(client, producer, commits, zombie, version):
         "EndTxn", 5 if producer == NEW else version, **identity(client, producer, session), committed=commits
     )
     wait_for_markers(client, producer)
+    if not response.error_code:
+        session.ended = dict.fromkeys(session.last_batches, False) | session.ended
     if producer == NEW and not response.error_code:
         begin_session(client, producer, response)
     return {"error": error(response.error_code)}

@@ -10,7 +10,7 @@ from .topics import COMPACTED, PARTITIONS, TOPICS, describe, list_offset, set_co
 
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED = range(-1, -6, -1)
 ISOLATIONS = st.sampled_from([0, 1])
-OFFSETS = st.sampled_from([0, 0, 0, 1, 2, 3, 5, 8, 100, -1])
+OFFSETS = st.sampled_from([0] * 8 + [1, 1, 2, 2, 3, 5, 8, 100, -1])
 # Our leader epochs rise at a restart, so they are given relative to the current one.
 EPOCHS = mostly(None, 0, 0, 1)
 
@@ -93,7 +93,12 @@ def list_offsets(client, topic, partition, time, isolation, epoch, version):
     found = list_offset(
         client, topic, partition, timestamp, version, isolation, leader_epoch(client, topic, partition, epoch)
     )
-    return {"error": error(found.error_code), "offset": found.offset, "time": batches.relative(client, found.timestamp)}
+    return {
+        "error": error(found.error_code),
+        "offset": found.offset,
+        "time": batches.relative(client, found.timestamp),
+        "is deleted": 0 <= found.offset < list_offset(client, topic, partition, EARLIEST).offset,
+    }
 
 
 def end_of_epoch(client, topic, partition, epoch, version=4):

@@ -13,38 +13,58 @@ from hypothesis import stateful
 from . import deliberate
 from .client import OPERATIONS
 from .comparison import Comparison, replay
+from .groups import NAMES
 
 STEPS = 60
-SEQUENCES_PER_SEED = 100
-# The other operations have the weight 1. Most operations show little unless there are records or members.
-WEIGHTS = {
-    "produce": 4,
-    "produce_in_transaction": 3,
-    "produce_idempotently": 2,
-    "join_group": 3,
-    "fetch": 2,
-    "list_offsets": 3,
-}
+SEQUENCES_PER_SEED = 12
+# The seeds take turns with these weights of operations. With all operations at once, few sequences would get far.
+THEMES = [
+    dict.fromkeys(OPERATIONS, 1),
+    {
+        **dict.fromkeys(["produce", "list_offsets"], 8),
+        **dict.fromkeys(["produce_idempotently", "fetch"], 4),
+        **dict.fromkeys(["offset_for_leader_epoch", "delete_records", "alter_config", "restart"], 1),
+        **dict.fromkeys(["expire_records", "compact", "create_topic_again"], 1),
+    },
+    {
+        "produce_in_transaction": 8,
+        **dict.fromkeys(["end_transaction", "commit_offset_in_transaction", "fetch"], 4),
+        **dict.fromkeys(["init_producer", "fetch_offsets", "list_offsets"], 2),
+        **dict.fromkeys(["let_transaction_time_out", "describe_transaction", "commit_offset", "restart"], 1),
+        **dict.fromkeys(["delete_records", "expire_records", "compact", "create_topic_again"], 1),
+    },
+    {
+        **dict.fromkeys(["join_group", "sync_group", "rejoin_all", "commit_offset"], 4),
+        **dict.fromkeys(["leave_group", "heartbeat", "describe_group", "fetch_offsets"], 3),
+        **dict.fromkeys(["delete_group", "delete_offset", "commit_offset_in_transaction", "end_transaction"], 1),
+        **dict.fromkeys(["create_topic_again", "delete_topic", "restart"], 1),
+    },
+]
 
 
 class Search:
     def __init__(self, brokers, seconds):
-        self.brokers, self.deadline = brokers, time.monotonic() + seconds
+        self.brokers, self.began, self.seconds = brokers, time.monotonic(), seconds
         self.sequences, self.succeeded, self.failed = 0, Counter(), Counter()
         self.listed, self.found = Counter(), {}
 
     def is_over(self):
-        return time.monotonic() > self.deadline
+        return time.monotonic() - self.began > self.seconds
 
-    def count(self, name, observed):
+    def count(self, step, observed):
+        name = step["operation"]
+        # The responses to these requests are observed under the names of their members.
+        members = {"join_group": [step.get("member")], "sync_group": NAMES}.get(name, [])
+        responses = [observed, *(observed.get(member, {}) for member in members)]
         if observed.get("error") != "skipped":
-            (self.failed if observed.get("error") else self.succeeded)[name] += 1
+            (self.failed if any(response.get("error") for response in responses) else self.succeeded)[name] += 1
 
     def conclude(self, difference):
         self.sequences += 1
         if difference and (listed := difference.deliberate()):
             self.listed[listed.name] += 1
         elif difference and difference.kind() not in self.found:
+            print(f"  a difference after {time.monotonic() - self.began:.0f} s:", flush=True)
             short = shrink(self.brokers, difference)
             file = Path(tempfile.mkstemp(prefix="difference-", suffix=".jsonl")[1])
             file.write_text(short.sequence())
@@ -69,7 +89,7 @@ def shrink(brokers, difference):
         start = 0
         while start + size < len(difference.steps):
             shorter = replay(brokers, difference.steps[:start] + difference.steps[start + size :]).difference
-            if shorter and shorter.kind() == difference.kind():
+            if shorter and shorter.kind() == difference.kind() and not shorter.deliberate():
                 difference = shorter
             else:
                 start += size
@@ -77,7 +97,7 @@ def shrink(brokers, difference):
     return difference
 
 
-def state_machine(search):
+def state_machine(search, weights):
     class Machine(stateful.RuleBasedStateMachine):
         def __init__(self):
             super().__init__()
@@ -93,13 +113,14 @@ def state_machine(search):
             step, comparison = {"operation": name, **arguments}, self.comparison
             # Hypothesis fills up its first sequences with one step.
             if comparison and not comparison.difference and comparison.steps[-2:] != [step] * 2:
-                search.count(name, comparison.run(step))
+                search.count(step, comparison.run(step))
 
         return stateful.rule(**strategies)(run)
 
     rules = {}
-    for name, (_, strategies) in OPERATIONS.items():
-        for copy in range(WEIGHTS.get(name, 1)):
+    for name, weight in weights.items():
+        _, strategies = OPERATIONS[name]
+        for copy in range(weight):
             rules[f"{name}_{copy}"] = rule(name, strategies)
             rules[f"{name}_{copy}"].__name__ = f"{name}_{copy}"
     return type("Machine", (Machine,), rules)
@@ -118,7 +139,8 @@ def search(brokers, seconds):
         suppress_health_check=list(hypothesis.HealthCheck),
     )
     while not state.is_over():
-        stateful.run_state_machine_as_test(hypothesis.seed(seed)(state_machine(state)), settings=settings)
+        machine = state_machine(state, THEMES[seed % len(THEMES)])
+        stateful.run_state_machine_as_test(hypothesis.seed(seed)(machine), settings=settings)
         seed += 1
     state.report()
     deliberate.write_page()

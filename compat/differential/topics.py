@@ -9,7 +9,8 @@ from .client import error, mostly, operation, until, versions
 TOPIC_RESOURCE = 2
 # Only this topic is compacted. The moment of a compaction is free, so most operations leave it alone.
 COMPACTED = "c"
-TOPICS = mostly("a", "b")
+GROUP = "group"
+TOPICS = mostly("a", "a", "b")
 PARTITIONS = mostly(0, 1, 1, 1, 7)
 CONFIGS = [
     ("compression.type", "gzip"),
@@ -28,6 +29,10 @@ CONFIGS = [
 
 def describe(client, topic):
     return client.call("Metadata", 12, topics=[{"name": client.name(topic)}], allow_auto_topic_creation=False).topics[0]
+
+
+def exists(client, topic, partition=0):
+    return partition < len(describe(client, topic).partitions)
 
 
 def list_offset(client, topic, partition, timestamp, version=9, isolation=0, leader_epoch=-1):
@@ -76,10 +81,18 @@ def create_topic(client, topic, partitions, config, version):
     return {"error": error(code)}
 
 
+def has_offsets(client, topic):
+    topics = [{"name": client.name(topic), "partition_indexes": [0, 1]}]
+    response = client.call("OffsetFetch", 7, group_id=client.name(GROUP), topics=topics, require_stable=True)
+    return any(one.committed_offset >= 0 or one.metadata or one.error_code for one in response.topics[0].partitions)
+
+
 def delete(client, topic, version=6):
     name = client.name(topic)
     response = client.call("DeleteTopics", version, topics=[{"name": name}], topic_names=[name], timeout_ms=10_000)
     wait_for_partitions(client, topic, 0)
+    # Apache Kafka removes them a moment later.
+    assert until(lambda: not has_offsets(client, topic), 5), f"the group keeps its offsets for {topic}"
     return {"error": error(response.responses[0].error_code)}
 
 
@@ -106,7 +119,8 @@ def create_partitions(client, topic, count, version):
 @operation(topic=TOPICS, config=st.sampled_from(CONFIGS), deletes=mostly(False, True), version=versions(0, 1))
 def alter_config(client, topic, config, deletes, version):
     name, value = config
-    return {"error": error(set_configs(client, topic, {name: None if deletes else value}, version))}
+    code = set_configs(client, topic, {name: None if deletes else value}, version)
+    return {"error": error(code), "exists": exists(client, topic)}
 
 
 @operation(topic=TOPICS, version=versions(1, 4))

@@ -132,10 +132,13 @@ pub fn checked_changes(
     request: &OffsetCommitRequest,
 ) -> Vec<Result<OffsetChange, ResponseError>> {
     let now = now_ms();
+    // Up to version 4, a request may have its own retention time (KIP-211).
+    let expires_at =
+        (request.retention_time_ms != -1).then(|| now.saturating_add(request.retention_time_ms));
     let changes = request.topics.iter().flat_map(|topic| {
         let known = image.topic(&topic.name).map(|known| &**known);
         let partitions = topic.partitions.iter();
-        partitions.map(move |partition| checked_change(known, partition, now))
+        partitions.map(move |partition| checked_change(known, partition, now, expires_at))
     });
     changes.collect()
 }
@@ -153,6 +156,7 @@ fn checked_change(
     topic: Option<&TopicImage>,
     requested: &OffsetCommitRequestPartition,
     committed_at: i64,
+    expires_at: Option<i64>,
 ) -> Result<OffsetChange, ResponseError> {
     let topic = check_partition(topic, requested.partition_index)?;
     let metadata = requested.committed_metadata.as_deref().unwrap_or_default();
@@ -164,7 +168,7 @@ fn checked_change(
         leader_epoch: requested.committed_leader_epoch,
         metadata: metadata.to_owned(),
         committed_at,
-        expires_at: None,
+        expires_at,
         topic: Some(topic.id),
     };
     Ok(OffsetChange {
@@ -298,7 +302,7 @@ fn committed_offsets(
             let committed = group.and_then(|group| group.offsets().get(&topic.name, *partition));
             let committed = committed.filter(|value| is_current(image, &topic.name, value));
             let offset = partition_offset(*partition, committed);
-            checked_stable(offset, (group, &topic.name), stability)
+            checked_stable(offset, (group, &topic.name), image, stability)
         });
         OffsetFetchResponseTopics::default()
             .with_name(topic.name.clone())
@@ -318,7 +322,7 @@ fn all_offsets(
             .filter(|(_, value)| is_current(image, topic, value));
         let partitions = current.map(|(partition, value)| {
             let offset = partition_offset(*partition, Some(value));
-            checked_stable(offset, (Some(group), topic), stability)
+            checked_stable(offset, (Some(group), topic), image, stability)
         });
         OffsetFetchResponseTopics::default()
             .with_name(TopicName(text(topic)))
@@ -329,23 +333,24 @@ fn all_offsets(
         .collect()
 }
 
-/// Returns `false` if an offset belongs to a deleted topic whose name is in use again.
-///
-/// A topic that is missing in `image` may have been created after this state of the metadata, so
-/// its offsets count as current.
+/// Returns `false` if an offset belongs to a deleted topic. `image` must be from after a read barrier.
 fn is_current(image: &MetadataImage, topic: &str, committed: &OffsetValue) -> bool {
     let current = image.topic(topic).map(|topic| topic.id);
-    committed.topic.is_none() || current.is_none() || committed.topic == current
+    committed.topic.is_none() || committed.topic == current
 }
 
 /// Replaces an offset with an error if the consumer wants stable offsets and this one is not.
 fn checked_stable(
     offset: OffsetFetchResponsePartitions,
     (group, topic): (Option<&ConsumerGroup>, &str),
+    image: &MetadataImage,
     stability: Stability,
 ) -> OffsetFetchResponsePartitions {
     let index = offset.partition_index;
-    let is_unstable = group.is_some_and(|group| group.offsets().is_unstable(topic, index));
+    let is_unstable = group.is_some_and(|group| {
+        let mut pending = group.offsets().pending(topic, index);
+        pending.any(|value| is_current(image, topic, value))
+    });
     if stability == Stability::Any || !is_unstable {
         return offset;
     }

@@ -100,6 +100,7 @@ impl StateMachine for Coordinator {
 
     /// Drops groups that only had tombstones, and restarts the members' sessions.
     fn loaded(&mut self, _epoch: i32, now: EventTime) {
+        self.groups.retain(|_, group| !group.can_drop());
         let ids: Vec<String> = self.groups.keys().cloned().collect();
         for id in ids {
             self.with(&id, |group| group.restart_sessions(now.at));
@@ -140,16 +141,9 @@ impl StateMachine for Coordinator {
             }
             WriteCompletion::Offsets { changes, request } => {
                 let producer = write.transaction.map(|transaction| transaction.producer_id);
-                let end = |group: &mut ConsumerGroup| {
+                self.with(&id, |group| {
                     group.offsets_mut().end(changes, producer, result);
-                };
-                if request.is_none() || result.is_err() {
-                    self.with(&id, end);
-                } else if let Some(group) = self.groups.get_mut(&id) {
-                    // After OffsetDelete, a group without offsets exists until the next cleanup, as
-                    // in Kafka.
-                    end(group);
-                }
+                });
                 effects.written(request, result);
             }
             WriteCompletion::Removal { request } => {
@@ -188,12 +182,13 @@ impl Coordinator {
         self.timers.arm(id, None);
     }
 
-    /// Changes a group, updates its timer, and drops it if it has no state left.
+    /// Changes a group, updates its timer, and drops it if it has no state left. A group that has lost its last
+    /// offset exists until the next cleanup, as in Kafka.
     fn with<R>(&mut self, id: &str, change: impl FnOnce(&mut ConsumerGroup) -> R) -> Option<R> {
         let group = self.groups.get_mut(id)?;
         let result = change(group);
         let deadline = group.deadline();
-        if group.can_drop() {
+        if group.can_drop() && !group.offsets().was_used() {
             self.groups.remove(id);
         }
         self.timers

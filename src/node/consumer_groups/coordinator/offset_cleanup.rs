@@ -151,12 +151,16 @@ impl Coordinator {
 }
 
 fn expired_of(group: &ConsumerGroup, now: EventTime, retention: Duration) -> Vec<OffsetChange> {
-    if !group.is_empty() {
+    // During a rebalance, the subscriptions are not known yet (KIP-496).
+    let is_settled = group.is_empty() || group.stable_protocol().is_some();
+    let Some(in_use) = group.topics_in_use().ok().filter(|_| is_settled) else {
         return Vec::new();
-    }
+    };
     let settled = group.offsets().settled();
     settled
-        .filter(|(_, _, value)| is_expired(group, value, now, retention))
+        .filter(|(topic, _, value)| {
+            !in_use.contains(*topic) && is_expired(group, value, now, retention)
+        })
         .map(|(topic, partition, _)| tombstone(topic.to_owned(), partition))
         .collect()
 }
@@ -184,8 +188,8 @@ fn corrections_of(group: &ConsumerGroup, image: &MetadataImage) -> Vec<OffsetCha
     corrections.collect()
 }
 
-/// Whether an offset of an empty group has expired. Its age counts from the commit or from when the
-/// group became empty, whichever is later; if no member ever joined, from the commit.
+/// Whether an offset has expired whose topic no member subscribes to. Its age counts from the commit, or from
+/// when the last member left if that is later.
 fn is_expired(
     group: &ConsumerGroup,
     committed: &OffsetValue,
@@ -196,7 +200,7 @@ fn is_expired(
         return now.wall_ms >= at;
     }
     let committed_at = committed.committed_at;
-    let from = if group.protocol_type().is_empty() || group.since() < 0 {
+    let from = if !group.is_empty() || group.protocol_type().is_empty() || group.since() < 0 {
         committed_at
     } else {
         group.since().max(committed_at)

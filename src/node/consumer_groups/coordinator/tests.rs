@@ -1,5 +1,6 @@
 //! Tests of all groups of a partition: offsets, removal, timers, and reloading from the log.
 
+mod expiry;
 mod topics;
 
 use std::time::{Duration, Instant};
@@ -162,6 +163,10 @@ impl Bench {
 
     /// A stable group of one member, "m".
     fn stable(&mut self, group: &str) {
+        self.stable_with(group, Bytes::from_static(b"t"));
+    }
+
+    fn stable_with(&mut self, group: &str, metadata: Bytes) {
         let join = JoinRequest {
             request: self.request(),
             version: 3,
@@ -175,7 +180,7 @@ impl Bench {
             protocol_type: "consumer".into(),
             protocols: vec![AssignmentProtocol {
                 name: "range".into(),
-                metadata: Bytes::from_static(b"t"),
+                metadata,
             }],
         };
         self.coordinator.join(group, join, &mut self.effects);
@@ -389,7 +394,7 @@ fn a_commit_of_nothing_is_answered_at_once() {
         .commit("g", NOBODY, commit, &mut bench.effects);
     assert_eq!(bench.written(request), Some(Ok(())));
     assert!(bench.effects.writes.is_empty());
-    assert_eq!(bench.coordinator.groups().count(), 0);
+    assert_eq!(bench.coordinator.groups().count(), 1, "as in Kafka");
 }
 
 #[test]
@@ -427,43 +432,6 @@ fn all_groups_together_have_room_for_so_much_metadata() {
     }
     assert_eq!(joined.iter().filter(|joined| **joined).count(), groups);
     assert!(!joined[groups]);
-}
-
-#[test]
-fn offsets_expire_when_the_group_has_been_empty_for_long() {
-    let mut bench = Bench::new();
-    bench.stable("g");
-    bench.commit_to("h", "t", 0, 1);
-    bench.store_all();
-    bench.pass(RETENTION);
-    bench.store_all();
-    bench
-        .coordinator
-        .expire_offsets(RETENTION, &mut bench.effects);
-    bench.store_all();
-    assert_eq!(bench.offset("h", "t", 0), None);
-    bench.reload();
-    assert_eq!(bench.coordinator.groups().count(), 0, "groups go as well");
-}
-
-#[test]
-fn a_group_outlives_its_last_offset_until_the_cleanup() {
-    let mut bench = Bench::new();
-    bench.commit_to("g", "t", 0, 1);
-    bench.store_all();
-    let (request, offsets) = (bench.request(), [("t".to_owned(), 0)]);
-    let deleted = bench
-        .coordinator
-        .delete_offsets("g", &offsets, request, &mut bench.effects);
-    assert_eq!(deleted, Ok(vec![Ok(())]));
-    bench.store_all();
-    assert_eq!(bench.offset("g", "t", 0), None);
-    assert!(bench.coordinator.group("g").is_some());
-    bench
-        .coordinator
-        .expire_offsets(RETENTION, &mut bench.effects);
-    bench.store_all();
-    assert_eq!(bench.coordinator.groups().count(), 0);
 }
 
 #[test]

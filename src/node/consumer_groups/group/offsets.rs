@@ -31,6 +31,7 @@ pub struct GroupOffsets {
     /// Offsets in the log whose transactions are open, by producer id.
     pending: BTreeMap<i64, BTreeMap<(String, i32), PendingOffset>>,
     last_pending: u64,
+    was_used: bool,
 }
 
 #[derive(Debug)]
@@ -38,6 +39,8 @@ struct PendingOffset {
     value: OffsetValue,
     /// Grows in log order, over all producers.
     number: u64,
+    /// A later commit takes precedence. The partition stays unstable all the same, as in Kafka.
+    is_replaced: bool,
 }
 
 impl GroupOffsets {
@@ -58,16 +61,16 @@ impl GroupOffsets {
         });
         all.filter(|(topic, partition, _)| {
             let key = ((*topic).to_owned(), *partition);
-            !self.in_flight.contains_key(&key) && !self.is_unstable(topic, *partition)
+            !self.in_flight.contains_key(&key) && self.pending(topic, *partition).next().is_none()
         })
     }
 
-    /// Whether an open transaction may change the offset of a partition.
-    pub fn is_unstable(&self, topic: &str, partition: i32) -> bool {
+    /// The offsets that open transactions may commit for a partition.
+    pub fn pending(&self, topic: &str, partition: i32) -> impl Iterator<Item = &OffsetValue> {
         let key = (topic.to_owned(), partition);
         self.pending
             .values()
-            .any(|offsets| offsets.contains_key(&key))
+            .filter_map(move |offsets| Some(&offsets.get(&key)?.value))
     }
 
     pub fn has_transaction(&self, producer: i64) -> bool {
@@ -80,14 +83,20 @@ impl GroupOffsets {
             self.last_pending += 1;
             let number = self.last_pending;
             let offsets = self.pending.entry(producer).or_default();
-            let pending = PendingOffset { value, number };
+            let pending = PendingOffset {
+                value,
+                number,
+                is_replaced: false,
+            };
             offsets.insert((change.topic, change.partition), pending);
         }
     }
 
     /// Applies or drops the offsets of a transaction.
     pub fn end_transaction(&mut self, producer: i64, result: TransactionResult) {
-        let offsets = self.pending.remove(&producer).unwrap_or_default();
+        self.was_used = true;
+        let mut offsets = self.pending.remove(&producer).unwrap_or_default();
+        offsets.retain(|_, pending| !pending.is_replaced);
         if result == TransactionResult::Abort {
             return;
         }
@@ -116,6 +125,11 @@ impl GroupOffsets {
         all
     }
 
+    /// Whether a commit or a deletion has succeeded, or a transaction has ended.
+    pub fn was_used(&self) -> bool {
+        self.was_used
+    }
+
     pub fn can_drop(&self) -> bool {
         self.committed.is_empty() && self.in_flight.is_empty() && self.pending.is_empty()
     }
@@ -123,6 +137,8 @@ impl GroupOffsets {
     /// Marks changes as in flight before they are written, so that the offset cleanup leaves these
     /// offsets alone.
     pub fn begin(&mut self, changes: &[OffsetChange]) {
+        // Without changes there is no write, and no call of `end`.
+        self.was_used |= changes.is_empty();
         for change in changes {
             let key = (change.topic.clone(), change.partition);
             *self.in_flight.entry(key).or_default() += 1;
@@ -137,6 +153,7 @@ impl GroupOffsets {
         producer: Option<i64>,
         stored: Result<(), ResponseError>,
     ) {
+        self.was_used |= stored.is_ok();
         for change in changes {
             let key = (change.topic.clone(), change.partition);
             if let Some(count) = self.in_flight.get_mut(&key) {
@@ -158,14 +175,17 @@ impl GroupOffsets {
         self.replace(change, self.last_pending);
     }
 
-    /// Applies a change. Drops the offsets of open transactions up to this number.
+    /// Applies a change. It replaces the offsets of open transactions up to this number.
     fn replace(&mut self, change: OffsetChange, upto: u64) {
         let key = (change.topic.clone(), change.partition);
         for offsets in self.pending.values_mut() {
-            if offsets.get(&key).is_some_and(|it| it.number <= upto) {
+            if change.value.is_none() {
                 offsets.remove(&key);
+            } else if let Some(pending) = offsets.get_mut(&key) {
+                pending.is_replaced |= pending.number <= upto;
             }
         }
+        self.pending.retain(|_, offsets| !offsets.is_empty());
         if let Some(value) = change.value {
             let partitions = self.committed.entry(change.topic).or_default();
             partitions.insert(change.partition, value);

@@ -1,6 +1,7 @@
 //! The value of a committed offset (Kafka's OffsetCommitValue).
 
 use bytes::Bytes;
+use uuid::Uuid;
 
 use crate::model::TopicId;
 use crate::node::coordinator::records::{Reader, RecordError, Writer};
@@ -9,6 +10,8 @@ use crate::node::coordinator::records::{Reader, RecordError, Writer};
 const WRITTEN: i16 = 4;
 /// Number of the tagged field (KIP-482) with the topic id.
 const TOPIC_ID: u32 = 0;
+/// The tagged field with the expiry time. Kafka writes version 1 instead, which lacks the topic id.
+const EXPIRES_AT: u32 = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetValue {
@@ -20,8 +23,7 @@ pub struct OffsetValue {
     pub metadata: String,
     /// Commit time (Unix time in ms).
     pub committed_at: i64,
-    /// Expiry time (Unix time in ms). Only records of version 1 have it. This coordinator reads
-    /// that version but never writes it.
+    /// Expiry time (Unix time in ms), if the commit had its own retention time.
     pub expires_at: Option<i64>,
     /// Id of the topic at the time of the commit; `None` in records of versions 0 to 3.
     pub topic: Option<TopicId>,
@@ -34,7 +36,15 @@ impl OffsetValue {
         writer.i32(self.leader_epoch);
         writer.compact_string(&self.metadata);
         writer.i64(self.committed_at);
-        writer.uuid_tag(TOPIC_ID, self.topic.map(|topic| topic.0));
+        let expires_at = self.expires_at.map(i64::to_be_bytes);
+        let topic = self
+            .topic
+            .iter()
+            .map(|topic| (TOPIC_ID, &topic.0.as_bytes()[..]));
+        let tags: Vec<_> = topic
+            .chain(expires_at.iter().map(|at| (EXPIRES_AT, &at[..])))
+            .collect();
+        writer.tags(&tags);
         writer.finish()
     }
 
@@ -54,12 +64,20 @@ impl OffsetValue {
             reader.string()?
         };
         let committed_at = reader.i64()?;
-        let expires_at = if version == 1 { reader.i64()? } else { -1 };
-        let topic = if is_flexible {
-            reader.uuid_tag(TOPIC_ID)?
-        } else {
-            None
-        };
+        let mut expires_at = if version == 1 { reader.i64()? } else { -1 };
+        let mut topic = None;
+        if is_flexible {
+            reader.tags(|tag, mut value| {
+                match tag {
+                    TOPIC_ID => {
+                        topic = Some(Uuid::from_slice(value.0).map_err(|_| RecordError::Length)?);
+                    }
+                    EXPIRES_AT => expires_at = value.i64()?,
+                    _ => {}
+                }
+                Ok(())
+            })?;
+        }
         Ok(Self {
             offset,
             leader_epoch,

@@ -3,8 +3,6 @@
 //! Compact strings and tagged fields belong to the flexible versions (KIP-482). Reads never
 //! allocate for a length that the remaining bytes cannot hold.
 
-use uuid::Uuid;
-
 use super::RecordError;
 
 /// Appends fields to a buffer.
@@ -86,12 +84,6 @@ impl Writer {
         }
     }
 
-    /// Writes the tagged fields of a record: a single UUID, or none.
-    pub fn uuid_tag(&mut self, tag: u32, value: Option<Uuid>) {
-        let field = value.as_ref().map(|value| (tag, &value.as_bytes()[..]));
-        self.tags(field.as_slice());
-    }
-
     pub fn finish(self) -> bytes::Bytes {
         self.0.into()
     }
@@ -170,18 +162,6 @@ impl<'a> Reader<'a> {
             read(tag, Reader(self.take(len)?))?;
         }
         Ok(())
-    }
-
-    /// Returns the tagged field `wanted` and skips the others.
-    pub fn uuid_tag(&mut self, wanted: u32) -> Result<Option<Uuid>, RecordError> {
-        let mut found = None;
-        self.tags(|tag, value| {
-            if tag == wanted {
-                found = Some(Uuid::from_slice(value.0).map_err(|_| RecordError::Length)?);
-            }
-            Ok(())
-        })?;
-        Ok(found)
     }
 
     pub fn string(&mut self) -> Result<String, RecordError> {

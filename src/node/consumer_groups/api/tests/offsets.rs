@@ -201,12 +201,12 @@ async fn a_topic_that_was_created_again_has_no_offsets() {
 }
 
 #[tokio::test]
-async fn an_image_that_lags_hides_no_offsets() {
+async fn a_deleted_topic_has_no_offsets() {
     let stage = Stage::leading();
     commit_at(&stage, 9, commit_request(vec![partition(1, 100)])).await;
     let one = (9, fetch_request(9, Some(vec![1])));
     let response = fetch_in(&stage, &MetadataImage::default(), one).await;
-    assert_eq!(positions(&response)[0].1, 100);
+    assert_eq!(positions(&response)[0].1, -1);
 }
 
 #[tokio::test]

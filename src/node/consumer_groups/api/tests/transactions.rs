@@ -116,8 +116,12 @@ async fn a_later_commit_without_a_transaction_wins() {
     let stage = Stage::leading();
     assert_eq!(commit(&stage, (3, request(5)), Ok(())).await, 0);
     stage.commit_one().await;
+    assert_eq!(
+        fetch(&stage, true).await,
+        (-1, ResponseError::UnstableOffsetCommit.code())
+    );
     end(&stage, TransactionResult::Commit);
-    assert_eq!(fetch(&stage, true).await, (1, 0));
+    until(async || fetch(&stage, true).await == (1, 0)).await;
 }
 
 #[tokio::test]

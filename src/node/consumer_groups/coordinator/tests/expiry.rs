@@ -1,0 +1,80 @@
+//! Tests of the expiry of offsets and groups.
+
+use super::*;
+
+#[test]
+fn offsets_expire_when_the_group_has_been_empty_for_long() {
+    let mut bench = Bench::new();
+    bench.stable("g");
+    bench.commit_to("h", "t", 0, 1);
+    bench.store_all();
+    bench.pass(RETENTION);
+    bench.store_all();
+    bench
+        .coordinator
+        .expire_offsets(RETENTION, &mut bench.effects);
+    bench.store_all();
+    assert_eq!(bench.offset("h", "t", 0), None);
+    bench.reload();
+    assert_eq!(bench.coordinator.groups().count(), 0, "groups go as well");
+}
+
+#[test]
+fn a_group_outlives_its_last_offset_until_the_cleanup() {
+    let mut bench = Bench::new();
+    bench.commit_to("g", "t", 0, 1);
+    bench.store_all();
+    let (request, offsets) = (bench.request(), [("t".to_owned(), 0)]);
+    let deleted = bench
+        .coordinator
+        .delete_offsets("g", &offsets, request, &mut bench.effects);
+    assert_eq!(deleted, Ok(vec![Ok(())]));
+    bench.store_all();
+    assert_eq!(bench.offset("g", "t", 0), None);
+    assert!(bench.coordinator.group("g").is_some());
+    bench
+        .coordinator
+        .expire_offsets(RETENTION, &mut bench.effects);
+    bench.store_all();
+    assert_eq!(bench.coordinator.groups().count(), 0);
+}
+
+/// Commits an offset of group "g" that expires at this time.
+fn commit_until(bench: &mut Bench, topic: &str, expires_at: i64) {
+    let mut change = change(topic, 0, 1, bench.effects.now.wall_ms);
+    change.value.as_mut().unwrap().expires_at = Some(expires_at);
+    bench.log.push(requests::offset_record("g", &change));
+    bench.reload();
+}
+
+fn offsets_after_expiry(bench: &mut Bench, retention: Duration) -> [Option<i64>; 2] {
+    bench
+        .coordinator
+        .expire_offsets(retention, &mut bench.effects);
+    bench.store_all();
+    ["t", "u"].map(|topic| bench.offset("g", topic, 0))
+}
+
+#[test]
+fn the_retention_time_of_a_commit_takes_precedence() {
+    for retention in [Duration::ZERO, RETENTION] {
+        let mut bench = Bench::new();
+        commit_until(&mut bench, "t", i64::MAX);
+        commit_until(&mut bench, "u", 0);
+        assert_eq!(offsets_after_expiry(&mut bench, retention), [Some(1), None]);
+    }
+}
+
+#[test]
+fn a_stable_group_keeps_only_the_offsets_of_its_subscriptions() {
+    let mut bench = Bench::new();
+    bench.commit_to("g", "t", 0, 1);
+    bench.commit_to("g", "u", 0, 1);
+    bench.store_all();
+    bench.stable_with("g", crate::client::group::assign::subscription("t"));
+    assert_eq!(offsets_after_expiry(&mut bench, RETENTION), [Some(1); 2]);
+    assert_eq!(
+        offsets_after_expiry(&mut bench, Duration::ZERO),
+        [Some(1), None]
+    );
+}

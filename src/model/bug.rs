@@ -122,6 +122,14 @@ pub enum Bug {
     CancelledMoveLosesVoters,
     /// A transaction never ends if one of its topics is created again with fewer partitions.
     MarkerForDeletedPartition,
+    /// For some seconds, a fetch that waits for records keeps the memory for its largest response.
+    WaitingFetchKeepsMemory,
+    /// A group coordinator commits and returns offsets without checking that its metadata is current.
+    CoordinatorWithOldMetadata,
+    /// A leader says where its log ends without checking that it still leads.
+    DeposedLeaderListsOffsets,
+    /// The heartbeat of a static member succeeds after another one has taken its place.
+    FencedMemberAccepted,
 }
 
 impl Bug {

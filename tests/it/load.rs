@@ -70,6 +70,7 @@ impl<'a> Loaded<'a> {
         let loaded = Self {
             cluster,
             context: RunContext {
+                group_kind: chronik_dev::scenarios::workload::GroupKind::Eager,
                 acks: chronik_dev::client::producer::Acks::All,
                 recorder: recorder.expect("nothing is written"),
                 brokers: brokers(NODES.map(|node| (node, cluster.kafka(node)))),

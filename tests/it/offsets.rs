@@ -29,8 +29,8 @@ pub(crate) async fn commit(
     offset: i64,
 ) -> Result<(), CallError> {
     let nobody = Membership {
-        id: String::new(),
         generation: -1,
+        ..Membership::default()
     };
     let mut request = offsets::commit(group, &nobody, topic, &[(0, offset)].into());
     request.topics[0].partitions[0].committed_metadata = Some(StrBytes::from_static_str(METADATA));

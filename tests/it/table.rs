@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 61] = [
+const TABLE: [Row; 65] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 6),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -43,6 +43,7 @@ const TABLE: [Row; 61] = [
     Row("plain-batch-stored-twice", "leader-failover", Invariant::NoDuplicate, 1),
     Row("consumers-starve", "leader-failover", Invariant::Progress, 1),
     Row("passive-followers", "clean-startup", Invariant::AckedIsDurable, 1),
+    Row("waiting-fetch-keeps-memory", "chaos", Invariant::Progress, 1),
     Row("coordinator-stays-dead", "rolling-restart", Invariant::Progress, 1),
     Row("no-id-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
     Row("id-repeats-after-restart", "node-failure-recovery", Invariant::Expectations, 1),
@@ -69,6 +70,7 @@ const TABLE: [Row; 61] = [
     Row("wrong-partition", "leader-failover", Invariant::NoPhantomRecords, 1),
     Row("replica-diverges", "topic-replication", Invariant::ReplicasConverge, 1),
     Row("group-offset-rewinds", "metadata-persistence", Invariant::CommittedOffsets, 1),
+    Row("coordinator-with-old-metadata", "chaos", Invariant::Expectations, 1),
     Row("topic-lost-on-restart", "metadata-persistence", Invariant::MetadataAgrees, 1),
     Row("epoch-stays", "leader-failover", Invariant::OneLeaderPerEpoch, 1),
     Row("metadata-disagrees", "clean-startup", Invariant::MetadataAgrees, 1),
@@ -82,10 +84,12 @@ const TABLE: [Row; 61] = [
     Row("returning-replica-votes", "reassignment", Invariant::OneOffsetOneValue, 1),
     Row("cancelled-move-loses-voters", "reassignment", Invariant::Expectations, 1),
     Row("marker-for-deleted-partition", "chaos", Invariant::Expectations, 1),
+    Row("deposed-leader-lists-offsets", "network-partition", Invariant::HighWatermark, 1),
     Row("open-transaction-forgotten", "transactions", Invariant::ReadCommitted, 1),
     Row("last-stable-offset-ignored", "transactions", Invariant::ReadCommitted, 1),
     Row("torn-read", "transactions", Invariant::Order, 1),
     Row("fenced-producer-accepted", "transactions", Invariant::FencedProducers, 1),
+    Row("fenced-member-accepted", "chaos", Invariant::Expectations, 1),
 ];
 
 /// Bugs that are tested with all of `scenario all`. Only its last scenarios detect them.

@@ -61,6 +61,7 @@ pub(crate) fn answers(history: &History) -> Vec<Vec<Event>> {
         list(&history.committed, Event::Committed),
         list(&history.metadata, Event::Metadata),
         list(&history.log_ends, Event::LogEnd),
+        list(&history.listed_ends, Event::ListedEnd),
     ];
     lists.retain(|list| !list.is_empty());
     lists
@@ -86,6 +87,7 @@ pub(crate) fn replace(history: &mut History, place: usize, event: Event) -> Opti
     put(&mut history.committed, place, &mut new.committed);
     put(&mut history.metadata, place, &mut new.metadata);
     put(&mut history.log_ends, place, &mut new.log_ends);
+    put(&mut history.listed_ends, place, &mut new.listed_ends);
     Some(())
 }
 

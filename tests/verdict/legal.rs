@@ -29,7 +29,7 @@ const LEGAL: [(&str, Rule); 8] = [
         has_a_true_result,
     ),
     (
-        "a fetch may return any state that the log had at that time",
+        "Fetch and ListOffsets may return any state that the log had at that time",
         is_a_state_of_the_log,
     ),
     (
@@ -164,6 +164,10 @@ fn is_a_state_of_the_log(change: &Difference<'_>) -> bool {
         (Event::StableRead(before), Event::StableRead(after)) => {
             same_records(&before.records, &after.records)
         }
+        (_, Event::ListedEnd(listed)) => history.attempts.iter().all(|ack| {
+            let is_earlier = ack.partition == listed.partition && ack.answered < listed.sent;
+            !is_earlier || ack.last_offset() < Some(listed.end)
+        }),
         _ => true,
     };
     has_true_records
@@ -189,7 +193,7 @@ fn fetch(event: &Event) -> Option<Fetch> {
             read.high_watermark?,
             read.last_stable_lag,
         ),
-        Event::LogEnd(end) => (
+        Event::LogEnd(end) | Event::ListedEnd(end) => (
             (end.node, end.partition, end.sent, end.at),
             end.end,
             end.last_stable_lag,

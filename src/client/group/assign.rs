@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 pub const PROTOCOL: &str = "consumer";
-/// The only assignment strategy that this client offers; every common client supports it.
+/// Every common client supports this assignment strategy.
 pub const STRATEGY: &str = "range";
+/// [`range`] followed by [`withhold`]. No other client has this strategy.
+pub const COOPERATIVE_STRATEGY: &str = "cooperative-range";
 /// The version of the subscriptions and assignments that this client writes. All clients can read
 /// this first version.
 const VERSION: i16 = 0;
@@ -34,30 +36,53 @@ pub fn subscription(topic: &str) -> Bytes {
     bytes.freeze()
 }
 
+/// The subscription of a cooperative member: version 1 appends the partitions that it owns (KIP-429).
+pub fn subscription_with(topic: &str, owned: &[u32]) -> Bytes {
+    let mut bytes = BytesMut::new();
+    bytes.put_i16(VERSION + 1);
+    bytes.put_slice(&subscription(topic)[size_of_val(&VERSION)..]);
+    put_partitions(&mut bytes, &[(topic.to_owned(), owned.to_vec())].into());
+    bytes.freeze()
+}
+
+/// The owned partitions of a topic in the subscription of a cooperative member.
+pub fn owned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
+    take_topics(&mut bytes)?;
+    take_partitions(&mut bytes, topic, MalformedMessage("a subscription"))
+}
+
 /// The topics of a subscription of any version. Later versions only append fields.
 pub fn subscribed(mut bytes: Bytes) -> Result<Vec<String>, MalformedMessage> {
+    take_topics(&mut bytes)
+}
+
+fn take_topics(bytes: &mut Bytes) -> Result<Vec<String>, MalformedMessage> {
     let torn = MalformedMessage("a subscription");
     bytes.try_get_i16().map_err(|_| torn)?;
     let count = bytes.try_get_i32().map_err(|_| torn)?;
-    let topics = (0..count).map(|_| text(&mut bytes, torn));
+    let topics = (0..count).map(|_| text(bytes, torn));
     let topics = topics.collect::<Result<_, _>>()?;
-    check_user_data(bytes, torn).map(|()| topics)
+    skip_user_data(bytes, torn).map(|()| topics)
 }
 
 /// The assignment that the group leader sends to a member.
 pub fn assignment(share: &MemberAssignment) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(VERSION);
+    put_partitions(&mut bytes, share);
+    bytes.put_i32(-1);
+    bytes.freeze()
+}
+
+fn put_partitions(bytes: &mut BytesMut, share: &MemberAssignment) {
     bytes.put_i32(share.len() as i32);
     for (topic, partitions) in share {
-        put_text(&mut bytes, topic);
+        put_text(bytes, topic);
         bytes.put_i32(partitions.len() as i32);
         for partition in partitions {
             bytes.put_u32(*partition);
         }
     }
-    bytes.put_i32(-1);
-    bytes.freeze()
 }
 
 /// A member's partitions of one topic; empty if the leader assigned none.
@@ -67,10 +92,19 @@ pub fn assigned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMess
         return Ok(Vec::new());
     }
     bytes.try_get_i16().map_err(|_| torn)?;
+    let partitions = take_partitions(&mut bytes, topic, torn)?;
+    skip_user_data(&mut bytes, torn).map(|()| partitions)
+}
+
+fn take_partitions(
+    bytes: &mut Bytes,
+    topic: &str,
+    torn: MalformedMessage,
+) -> Result<Vec<u32>, MalformedMessage> {
     let topics = bytes.try_get_i32().map_err(|_| torn)?;
     let mut ours = Vec::new();
     for _ in 0..topics {
-        let named = text(&mut bytes, torn)?;
+        let named = text(bytes, torn)?;
         for _ in 0..bytes.try_get_i32().map_err(|_| torn)? {
             let partition = bytes.try_get_u32().map_err(|_| torn)?;
             if named == topic {
@@ -78,14 +112,18 @@ pub fn assigned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMess
             }
         }
     }
-    check_user_data(bytes, torn).map(|()| ours)
+    Ok(ours)
 }
 
 /// This client does not use the field, but Java and librdkafka reject a message without it.
-fn check_user_data(mut bytes: Bytes, torn: MalformedMessage) -> Result<(), MalformedMessage> {
+fn skip_user_data(bytes: &mut Bytes, torn: MalformedMessage) -> Result<(), MalformedMessage> {
     let length = bytes.try_get_i32().map_err(|_| torn)?;
-    let is_complete = usize::try_from(length).unwrap_or(0) <= bytes.remaining();
-    is_complete.then_some(()).ok_or(torn)
+    let length = usize::try_from(length).unwrap_or(0);
+    if bytes.remaining() < length {
+        return Err(torn);
+    }
+    bytes.advance(length);
+    Ok(())
 }
 
 /// Assigns each topic's partitions in ranges, as Kafka's `RangeAssignor` does. If the partitions
@@ -115,6 +153,20 @@ pub fn range(
         }
     }
     shares
+}
+
+/// Takes the partitions that `owner` still owns from the shares of all other members. They get them in the next
+/// rebalance, which the owner starts when it has released them (KIP-429).
+pub fn withhold(
+    shares: &mut BTreeMap<String, MemberAssignment>,
+    owner: &str,
+    topic: &str,
+    kept: &[u32],
+) {
+    let others = shares.iter_mut().filter(|(member, _)| *member != owner);
+    for partitions in others.filter_map(|(_, share)| share.get_mut(topic)) {
+        partitions.retain(|partition| !kept.contains(partition));
+    }
 }
 
 fn put_text(bytes: &mut BytesMut, text: &str) {
@@ -159,6 +211,18 @@ mod tests {
         assert!(shares["c"].is_empty());
         let nobody = range(&Subscriptions::new(), &counts(&[("t", 3)]));
         assert!(nobody.is_empty());
+    }
+
+    #[test]
+    fn a_partition_is_withheld_until_its_owner_has_released_it() {
+        let mut shares = range(
+            &members(&[("a", &["t"]), ("b", &["t"])]),
+            &counts(&[("t", 4)]),
+        );
+        let of_a = owned(subscription_with("t", &[1, 2]), "t").unwrap();
+        withhold(&mut shares, "a", "t", &of_a);
+        assert_eq!(shares["a"]["t"], [0, 1]);
+        assert_eq!(shares["b"]["t"], [3]);
     }
 
     #[test]

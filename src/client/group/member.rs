@@ -29,6 +29,42 @@ pub struct Membership {
     /// Assigned by the coordinator; empty before the first join.
     pub id: String,
     pub generation: i32,
+    pub kind: MemberKind,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum MemberKind {
+    /// Releases all its partitions before each rebalance.
+    #[default]
+    Eager,
+    /// An eager member that keeps its place in the group when it restarts (KIP-345).
+    Static { instance_id: String },
+    /// Keeps its partitions during a rebalance (KIP-429).
+    Cooperative { owned: Vec<u32> },
+}
+
+impl Membership {
+    pub fn new(kind: MemberKind) -> Self {
+        Self {
+            kind,
+            ..Self::default()
+        }
+    }
+
+    pub fn instance_id(&self) -> Option<StrBytes> {
+        match &self.kind {
+            MemberKind::Static { instance_id } => Some(text(instance_id)),
+            _ => None,
+        }
+    }
+
+    /// The same client without a member id and without partitions.
+    fn renewed(&self) -> Self {
+        Self::new(match &self.kind {
+            MemberKind::Cooperative { .. } => MemberKind::Cooperative { owned: Vec::new() },
+            other => other.clone(),
+        })
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +113,7 @@ const REBALANCE: i16 = 27;
 const NOT_AUTHORIZED: i16 = 30;
 const ID_REQUIRED: i16 = 79;
 const GROUP_FULL: i16 = 81;
+const FENCED_INSTANCE: i16 = 82;
 
 impl Member {
     /// Asks a broker for the group's coordinator and connects to it as the member `who`.
@@ -106,7 +143,7 @@ impl Member {
     /// The membership for the next [`Self::find`]: a new one if the group has removed this member.
     pub fn next_membership(&self) -> Membership {
         if self.expelled {
-            Membership::default()
+            self.who.renewed()
         } else {
             self.who.clone()
         }
@@ -116,10 +153,29 @@ impl Member {
         self.coordinator
     }
 
+    /// Makes the next join that of a new process, which has no member id.
+    pub fn restart(&mut self) {
+        self.expelled = true;
+    }
+
     /// Joins the next generation and returns this member's partitions of the topic.
     ///
     /// Waits until all other members have joined or have been removed.
     pub async fn join(&mut self, topic: &str) -> Result<Vec<u32>, MembershipError> {
+        loop {
+            let assigned = self.join_once(topic).await?;
+            let MemberKind::Cooperative { owned } = &mut self.who.kind else {
+                return Ok(assigned);
+            };
+            // Released partitions get their new owners in a second rebalance.
+            let before = std::mem::replace(owned, assigned.clone());
+            if before.iter().all(|partition| assigned.contains(partition)) {
+                return Ok(assigned);
+            }
+        }
+    }
+
+    async fn join_once(&mut self, topic: &str) -> Result<Vec<u32>, MembershipError> {
         let mut joined = self.ask_to_join(topic).await?;
         if joined.error_code == ID_REQUIRED {
             joined = self.ask_to_join(topic).await?;
@@ -140,9 +196,9 @@ impl Member {
 
     async fn ask_to_join(&mut self, topic: &str) -> Result<JoinGroupResponse, MembershipError> {
         if std::mem::take(&mut self.expelled) {
-            self.who = Membership::default();
+            self.who = self.who.renewed();
         }
-        let request = join(&self.group, topic, &self.who.id, self.timeouts);
+        let request = join(&self.group, topic, &self.who, self.timeouts);
         let joined = self.call(request, self.timeouts.join).await?;
         if matches!(joined.error_code, 0 | ID_REQUIRED) {
             self.who.id = joined.member_id.to_string();
@@ -178,17 +234,31 @@ impl Member {
         if let Some(code) = own.and_then(|own| own.error) {
             return Err(MembershipError::Seek(self.broker(code)));
         }
-        Ok(assign::range(&members, &partitions_of(&view)))
+        let mut shares = assign::range(&members, &partitions_of(&view));
+        if matches!(self.who.kind, MemberKind::Cooperative { .. }) {
+            for member in &joined.members {
+                let owned = assign::owned(member.metadata.clone(), own_topic);
+                let owned = owned.map_err(|torn| MembershipError::Seek(self.malformed(torn)))?;
+                assign::withhold(&mut shares, &member.member_id, own_topic, &owned);
+            }
+        }
+        Ok(shares)
     }
 
     /// Sends a heartbeat. Fails if the group is rebalancing or has removed this member.
     pub async fn heartbeat(&mut self) -> Result<(), MembershipError> {
+        let code = self.heartbeat_as(&self.who.id).await?;
+        self.check(code)
+    }
+
+    /// Sends this member's heartbeat with any member id, and returns the error code.
+    pub async fn heartbeat_as(&self, id: &str) -> Result<i16, MembershipError> {
         let request = HeartbeatRequest::default()
             .with_group_id(group_id(&self.group))
             .with_generation_id(self.who.generation)
-            .with_member_id(text(&self.who.id));
-        let answer = self.call(request, self.timeouts.answer).await?;
-        self.check(answer.error_code)
+            .with_group_instance_id(self.who.instance_id())
+            .with_member_id(text(id));
+        Ok(self.call(request, self.timeouts.answer).await?.error_code)
     }
 
     /// The group's committed offsets of these partitions; `None` for a partition without one.
@@ -253,7 +323,8 @@ impl Member {
         let error = self.broker(error);
         Err(match code {
             REBALANCE | ID_REQUIRED | ILLEGAL_GENERATION => MembershipError::Rejoin(error),
-            UNKNOWN_MEMBER => {
+            // A JoinGroup request that arrives after its timeout fences the static member that sent it.
+            UNKNOWN_MEMBER | FENCED_INSTANCE => {
                 self.expelled = true;
                 MembershipError::Rejoin(error)
             }
@@ -296,15 +367,23 @@ fn partitions_of(view: &ClusterView) -> BTreeMap<String, u32> {
         .collect()
 }
 
-fn join(group: &str, topic: &str, id: &str, timeouts: MemberTimeouts) -> JoinGroupRequest {
+fn join(group: &str, topic: &str, who: &Membership, timeouts: MemberTimeouts) -> JoinGroupRequest {
+    let (strategy, subscription) = match &who.kind {
+        MemberKind::Cooperative { owned } => (
+            assign::COOPERATIVE_STRATEGY,
+            assign::subscription_with(topic, owned),
+        ),
+        _ => (assign::STRATEGY, assign::subscription(topic)),
+    };
     let protocol = JoinGroupRequestProtocol::default()
-        .with_name(text(assign::STRATEGY))
-        .with_metadata(assign::subscription(topic));
+        .with_name(text(strategy))
+        .with_metadata(subscription);
     JoinGroupRequest::default()
         .with_group_id(group_id(group))
         .with_session_timeout_ms(millis(timeouts.session))
         .with_rebalance_timeout_ms(millis(timeouts.rebalance))
-        .with_member_id(text(id))
+        .with_member_id(text(&who.id))
+        .with_group_instance_id(who.instance_id())
         .with_protocol_type(text(assign::PROTOCOL))
         .with_protocols(vec![protocol])
 }
@@ -324,6 +403,7 @@ fn sync(
         .with_group_id(group_id(group))
         .with_generation_id(who.generation)
         .with_member_id(text(&who.id))
+        .with_group_instance_id(who.instance_id())
         .with_assignments(assignments.collect())
 }
 

@@ -11,4 +11,4 @@ mod member;
 pub mod offsets;
 
 pub use consumer::{GroupConsumer, GroupError, GroupEvent, GroupSettings};
-pub use member::{Member, MemberTimeouts, Membership, MembershipError};
+pub use member::{Member, MemberKind, MemberTimeouts, Membership, MembershipError};

@@ -74,6 +74,7 @@ pub fn commit(
         .with_group_id(group_id(group))
         .with_generation_id_or_member_epoch(who.generation)
         .with_member_id(StrBytes::from_string(who.id.clone()))
+        .with_group_instance_id(who.instance_id())
         .with_topics(vec![topic])
 }
 

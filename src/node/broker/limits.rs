@@ -122,16 +122,15 @@ impl MemoryBudget {
         }
     }
 
-    /// Returns a permit for `bytes` in place of `permit`. Waits if that is too small.
-    pub async fn resize(&self, mut permit: MemoryPermit, bytes: usize) -> MemoryPermit {
+    /// Returns a permit for `bytes` in place of `permit`. `None` if too little memory is free.
+    pub fn resize(&self, mut permit: MemoryPermit, bytes: usize) -> Option<MemoryPermit> {
         let held = permit.kilobytes.num_permits();
         if let Some(excess) = held.checked_sub(cost(bytes) as usize) {
             drop(permit.kilobytes.split(excess));
-            return permit;
+            return Some(permit);
         }
-        // Requests that wait while they hold memory could block each other.
         drop(permit);
-        self.clone().take(bytes).await
+        self.try_take(bytes)
     }
 }
 

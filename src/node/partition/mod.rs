@@ -225,6 +225,9 @@ impl Partition {
     ///
     /// Errors: `NotLeaderOrFollower`.
     pub async fn confirm_leader(&self) -> Result<(), ResponseError> {
+        if planted_bugs::trusts_own_leadership() && self.leading.borrow().is_some() {
+            return Ok(());
+        }
         let mut appending = self.appending.clone();
         let epoch = *appending.borrow();
         let epoch = epoch.ok_or(ResponseError::NotLeaderOrFollower)?;

@@ -11,8 +11,10 @@ mod records;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use kafka_protocol::ResponseError;
 
 use super::metadata::Command;
 use super::partition::{Appended, Offsets, ServingRole};
@@ -181,6 +183,32 @@ pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
         }
         ServingRole::Follower { .. } => planted(Bug::PassiveFollowers),
     }
+}
+
+/// Bug `waiting-fetch-keeps-memory`: whether a fetch reserves memory while it waits for records. The bug ends
+/// after a while, or else each later wait of the scenario would last until its deadline.
+pub fn waits_with_memory() -> bool {
+    const LASTS: Duration = Duration::from_secs(8);
+    static FIRST_WAIT: LazyLock<Instant> = LazyLock::new(Instant::now);
+    planted(Bug::WaitingFetchKeepsMemory) && !is_restarted() && FIRST_WAIT.elapsed() < LASTS
+}
+
+/// Bug `coordinator-with-old-metadata`: whether a group coordinator skips its read barrier.
+pub fn trusts_old_metadata() -> bool {
+    planted(Bug::CoordinatorWithOldMetadata)
+}
+
+/// Bug `fenced-member-accepted`: the result of a heartbeat.
+pub fn heartbeat_result(result: Result<(), ResponseError>) -> Result<(), ResponseError> {
+    match result {
+        Err(ResponseError::FencedInstanceId) if planted(Bug::FencedMemberAccepted) => Ok(()),
+        other => other,
+    }
+}
+
+/// Bug `deposed-leader-lists-offsets`: whether a leader skips the confirmation by a majority.
+pub fn trusts_own_leadership() -> bool {
+    planted(Bug::DeposedLeaderListsOffsets)
 }
 
 /// Bug `passive-followers`: how long the replicas wait after the failure of a leader. No scenario lasts

@@ -1,8 +1,9 @@
 //! `chaos`: overlapping faults in rounds, under load, all drawn from the seed.
 //!
 //! A round has kills, pauses, one-way cuts and slow links. At its start one node may lose its disk
-//! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile transactions and a
-//! group run, [`Operator`]s trigger compaction, retention and deletions, and replicas move to other
+//! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile transactions, a
+//! static and a cooperative group run beside many idle consumers,
+//! [`Operator`]s trigger compaction, retention and deletions, and replicas move to other
 //! nodes, also those of the internal topics. They are back before the next round.
 //!
 //! Within a round only safety is checked, because too few complete nodes may be left to make progress.
@@ -10,28 +11,36 @@
 //! may damage another disk.
 
 mod moves;
+mod round;
 
-use std::fmt;
 use std::time::Duration;
 
 use futures::future::{join, join_all, try_join_all};
+use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
 
 use super::PARTITIONS;
 use crate::client::producer::Acks;
 use crate::model::NodeId;
 use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{ClientKind, FaultId, FaultKind, Phase, TopicPartition};
-use crate::scenarios::nemesis::{FileClass, has_all_classes};
+use crate::scenarios::nemesis::has_all_classes;
 use crate::scenarios::runner::{Placement, ScenarioRun};
-use crate::scenarios::workload::{LoadProfile, LoadTopic, Operator, Removal};
+use crate::scenarios::workload::{
+    GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal,
+};
 use moves::TimedMove;
+use round::{ChaosFault, ChaosRound, DiskFault, TimedFault};
 
 /// Bytes of a value. It is large, so that the load seals a segment every few seconds.
 const SIZE: usize = 2048;
 
+/// In this many rounds a new member joins each group. More members would only add load.
+const ROUNDS_WITH_NEW_MEMBER: usize = 3;
+
+const OLD_METADATA: &str = "a node without a link to the metadata leader waits for new metadata";
+const CUT_FOLLOWER: &str =
+    "a follower without a link to its leader has no new records for its read_committed consumer";
 const OVERLAPPING_FAULTS: &str =
     "the faults of a round overlap, and may leave no majority with complete logs";
 const MOVING: &str = "replicas move: the node of a read_committed consumer may have none, \
@@ -41,20 +50,34 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.movable_topic("orders", PARTITIONS).await?;
     let invoices = run.movable_topic("invoices", 2).await?;
     let payments = run.topic("payments", 1, &[]).await?;
+    let idle = IdleConsumers::start(&run.context, run.create("idle", 1, &[]).await?);
+    let mut group_kinds = [GroupKind::Static, GroupKind::Cooperative];
+    group_kinds.rotate_left(run.plan.seed as usize % 2);
+    run.context.group_kind = group_kinds[0];
     start_load(run, &orders, &payments, &invoices).await?;
+    run.list_offsets(&orders);
+    run.context.group_kind = group_kinds[1];
     let mut short_lived = run.topic("short-lived", 1, &[]).await?;
     run.load(&short_lived, LoadProfile::ReducedLoad).await?;
     let mut operators = Removal::ALL
         .map(|removal| Operator::new(&run.context, &run.prefix, removal, run.plan.seed));
     verify(run, &mut operators).await?;
     run.before().await?;
+    let [.., deleting] = &mut operators;
+    create_again_behind_cut(run, deleting, &invoices).await?;
 
     let (nodes, began) = (run.nodes(), run.now());
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     let original = movable(run, [&orders, &invoices], &operators).await?;
     let transactional = transactional_clients(&payments, &invoices);
     let mut has_moved = false;
-    while run.now().since(began) < run.plan.lasting {
+    for number in 0.. {
+        if run.now().since(began) >= run.plan.lasting {
+            break;
+        }
+        if number < ROUNDS_WITH_NEW_MEMBER {
+            run.rebalance();
+        }
         let round = ChaosRound::draw(&mut rng, &nodes);
         let moves = moves::draw(&mut rng, &nodes, &original, round.copies_from);
         let moving = run.except_gaps(MOVING).only(&transactional);
@@ -68,6 +91,7 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
             run.load(&short_lived, LoadProfile::ReducedLoad).await?;
         }
         run.acks("load between two rounds").await?;
+        run.offsets_are_listed(&orders).await?;
     }
 
     if !has_moved {
@@ -82,6 +106,7 @@ pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
             .map(|operator| operator.verify_removal(run.limit())),
     )
     .await?;
+    idle.wake(run.limit()).await?;
     run.finish().await?;
     run.read_stable(&invoices).await
 }
@@ -140,6 +165,39 @@ async fn verify(run: &ScenarioRun, operators: &mut [Operator]) -> Result<(), Sce
         .iter_mut()
         .map(|operator| operator.verify(run.limit()));
     try_join_all(verified).await.map(drop)
+}
+
+/// Cuts the link from the metadata leader to a coordinator while a topic is created again. The coordinator must not
+/// use the old topic's offsets, and all groups must work again before the link does. The random faults seldom
+/// leave a coordinator with a majority but without new metadata.
+async fn create_again_behind_cut(
+    run: &mut ScenarioRun,
+    operator: &mut Operator,
+    invoices: &LoadTopic,
+) -> Result<(), ScenarioError> {
+    let leader = run.metadata_leader().await?;
+    let mut nodes = operator.coordinators(leader).await?;
+    nodes.retain(|node| *node != leader);
+    if nodes.is_empty() {
+        nodes = run.others(&[leader]);
+    }
+    let node = nodes[(run.plan.seed / 2) as usize % nodes.len()];
+    run.step(&format!(
+        "creating a topic again while {leader}..{node} is cut"
+    ));
+    run.phase(Phase::During, true);
+    let _exception = run.except_gaps(OLD_METADATA);
+    let readers: Vec<_> = invoices
+        .all()
+        .map(|partition| (ClientKind::ReadCommitted, partition))
+        .collect();
+    run.blocked = Some(run.except_gaps(CUT_FOLLOWER).only(&readers));
+    let cut = run.nemesis()?.cut(leader, node).await?;
+    operator.create_again_through(leader, run.limit()).await?;
+    run.acks("load while the link is cut").await?;
+    run.end(cut).await?;
+    run.blocked = None;
+    run.all_complete().await
 }
 
 /// Returns whether replicas have moved.
@@ -202,7 +260,7 @@ async fn begin(run: &mut ScenarioRun, timed: TimedFault) -> Result<FaultId, Scen
     }
 }
 
-/// Damages or removes the data of one node. A node that does not have a file of each [`FileClass`]
+/// Damages or removes the data of one node. A node that does not have a file of each class
 /// yet, for example no sealed segment, loses its whole disk instead of being damaged.
 async fn break_disk(
     run: &mut ScenarioRun,
@@ -227,189 +285,4 @@ async fn break_disk(
     nemesis.end_early(fault).await?;
     run.step(&what);
     Ok(())
-}
-
-/// Number of faults in a round.
-const FAULTS: std::ops::RangeInclusive<usize> = 2..=5;
-/// Start of a fault within its round, in ms.
-const BEGINS: std::ops::Range<u64> = 0..1500;
-/// Duration of a fault, in ms. Some faults are shorter than an election and some are longer.
-const LASTS: std::ops::Range<u64> = 100..2000;
-/// Delay on a slow link, in ms. Uneven delays decide which of two possible elections comes first.
-const SLOW_BY: std::ops::Range<u64> = 20..300;
-/// See [`ChaosRound::copies_from`]. A move without faults has ended by then.
-const MOVES_BACK_AT: Duration = Duration::from_secs(1);
-/// From the request for a move until its source fails, in ms.
-const COPY_FAILS_AFTER: std::ops::Range<u64> = 200..1200;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChaosFault {
-    Kill(NodeId),
-    Pause(NodeId),
-    /// Drops all data from the first node to the second.
-    Cut(NodeId, NodeId),
-    Slow(NodeId, NodeId, Duration),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiskFault {
-    Lose,
-    /// The seed chooses the damaged position.
-    Damage(FileClass, u64),
-}
-
-/// A fault with its start and end, both relative to the start of the round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TimedFault {
-    pub act: ChaosFault,
-    pub begins: Duration,
-    pub ends: Duration,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChaosRound {
-    /// Sorted by start time.
-    pub acts: Vec<TimedFault>,
-    /// At most one node loses data in a round.
-    pub disk: Option<(NodeId, DiskFault)>,
-    /// The node that is down while a topic is deleted. `None` if this round deletes no topic.
-    pub deletes_without: Option<NodeId>,
-    /// A partition moves to this node alone, and back after [`MOVES_BACK_AT`]. Then the node's links are slow,
-    /// and it fails at some moment of the copy. Other faults seldom hit a copy, which takes milliseconds.
-    pub copies_from: Option<NodeId>,
-}
-
-impl ChaosRound {
-    /// Draws the next round. A node is killed or paused at most once per round.
-    pub fn draw(rng: &mut StdRng, nodes: &[NodeId]) -> Self {
-        let mut free = nodes.to_vec();
-        free.shuffle(rng);
-        let disk = rng.random_bool(0.5).then(|| free.pop()).flatten();
-        let disk = disk.map(|node| (node, disk_act(rng)));
-        let copies_from = rng.random_bool(0.4).then(|| free.pop()).flatten();
-        let mut acts = copies_from.map_or_else(Vec::new, |source| {
-            faults_of_copy(rng, nodes, source, &mut free)
-        });
-        for _ in 0..rng.random_range(FAULTS) {
-            acts.push(timed(rng, nodes, &mut free));
-        }
-        acts.sort_by_key(|timed| timed.begins);
-        let deletes = rng.random_bool(0.3);
-        let without = nodes.choose(rng).copied();
-        Self {
-            acts,
-            disk,
-            copies_from,
-            deletes_without: without.filter(|_| deletes),
-        }
-    }
-}
-
-/// Half of the time, another node misses both moves, and returns with its old log when the source fails.
-fn faults_of_copy(
-    rng: &mut StdRng,
-    nodes: &[NodeId],
-    source: NodeId,
-    free: &mut Vec<NodeId>,
-) -> Vec<TimedFault> {
-    let fails_at = MOVES_BACK_AT + Duration::from_millis(rng.random_range(COPY_FAILS_AFTER));
-    let mut faults = vec![TimedFault {
-        act: [ChaosFault::Kill(source), ChaosFault::Pause(source)][rng.random_range(0..2)],
-        begins: fails_at,
-        ends: fails_at + Duration::from_millis(rng.random_range(LASTS)),
-    }];
-    let until_failure = |act, begins| TimedFault {
-        act,
-        begins,
-        ends: fails_at,
-    };
-    let absent = rng.random_bool(0.5).then(|| free.pop()).flatten();
-    faults.extend(absent.map(|node| until_failure(ChaosFault::Kill(node), Duration::ZERO)));
-    for node in nodes.iter().filter(|node| **node != source) {
-        let by = Duration::from_millis(rng.random_range(SLOW_BY));
-        faults.push(until_failure(
-            ChaosFault::Slow(source, *node, by),
-            MOVES_BACK_AT,
-        ));
-    }
-    faults
-}
-
-fn disk_act(rng: &mut StdRng) -> DiskFault {
-    let class = FileClass::ALL[rng.random_range(0..FileClass::ALL.len())];
-    let seed = rng.random();
-    if rng.random_bool(0.5) {
-        DiskFault::Lose
-    } else {
-        DiskFault::Damage(class, seed)
-    }
-}
-
-fn timed(rng: &mut StdRng, nodes: &[NodeId], free: &mut Vec<NodeId>) -> TimedFault {
-    let begins = rng.random_range(BEGINS);
-    let ends = begins + rng.random_range(LASTS);
-    let from = rng.random_range(0..nodes.len());
-    let to = (from + rng.random_range(1..nodes.len())) % nodes.len();
-    let (from, to) = (nodes[from], nodes[to]);
-    let act = match (rng.random_range(0..4), free.last()) {
-        (0, Some(node)) => ChaosFault::Kill(*node),
-        (1, Some(node)) => ChaosFault::Pause(*node),
-        (2, _) => ChaosFault::Slow(from, to, Duration::from_millis(rng.random_range(SLOW_BY))),
-        _ => ChaosFault::Cut(from, to),
-    };
-    if matches!(act, ChaosFault::Kill(_) | ChaosFault::Pause(_)) {
-        free.pop();
-    }
-    TimedFault {
-        act,
-        begins: Duration::from_millis(begins),
-        ends: Duration::from_millis(ends),
-    }
-}
-
-impl fmt::Display for ChaosFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Kill(node) => write!(f, "kill {node}"),
-            Self::Pause(node) => write!(f, "pause {node}"),
-            Self::Cut(from, to) => write!(f, "cut {from}..{to}"),
-            Self::Slow(a, b, by) => write!(f, "slow {a}={b} by {} ms", by.as_millis()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rand::SeedableRng;
-
-    use super::*;
-
-    fn rounds(seed: u64) -> Vec<ChaosRound> {
-        let mut rng = StdRng::seed_from_u64(seed);
-        let nodes = [1, 2, 3].map(NodeId);
-        (0..100)
-            .map(|_| ChaosRound::draw(&mut rng, &nodes))
-            .collect()
-    }
-
-    #[test]
-    fn a_seed_repeats_its_rounds() {
-        assert_eq!(rounds(1), rounds(1));
-        assert_ne!(rounds(1), rounds(2));
-    }
-
-    #[test]
-    fn no_process_is_ended_or_stopped_twice_in_a_round() {
-        for round in rounds(3) {
-            let acts = round.acts.iter().filter_map(|timed| match timed.act {
-                ChaosFault::Kill(node) | ChaosFault::Pause(node) => Some(node),
-                ChaosFault::Cut(..) | ChaosFault::Slow(..) => None,
-            });
-            let mut nodes: Vec<NodeId> = acts.chain(round.disk.map(|(node, _)| node)).collect();
-            let all = nodes.len();
-            nodes.sort_unstable();
-            nodes.dedup();
-            assert_eq!(nodes.len(), all, "{round:?}");
-        }
-    }
 }

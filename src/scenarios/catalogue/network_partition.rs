@@ -11,6 +11,10 @@ use crate::scenarios::workload::LoadProfile;
 
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
+    // With `--bootstrap` the cluster may be Apache Kafka, whose replaced leaders return stale offsets.
+    if run.plan.target.is_supervised() {
+        run.list_offsets(&orders);
+    }
 
     run.step("isolating the leader from the others");
     let leader = run.leader(TopicPartition(orders.number, 0)).await?;

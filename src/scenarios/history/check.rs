@@ -110,6 +110,9 @@ pub fn check(history: &History, event: &Event) -> Result<(), EventError> {
         Event::LogEnd(end) => {
             partition(end.partition).and(watermarks(end.end, end.last_stable_lag))
         }
+        Event::ListedEnd(end) => partition(end.partition)
+            .and(offset(end.end))
+            .and(watermarks(end.end, end.last_stable_lag)),
         Event::FaultBegan(_) | Event::FaultProven(_) | Event::FaultEnded(_) => {
             check_fault(history, event)
         }

@@ -38,6 +38,8 @@ pub enum Event {
     Metadata(MetadataSeen),
     /// A node reported the log end of one of its replicas.
     LogEnd(LogEnd),
+    /// A node returned the latest offset in a response to ListOffsets.
+    ListedEnd(LogEnd),
     FaultBegan(FaultBegan),
     /// A proof shows that the fault took effect.
     FaultProven(FaultProven),
@@ -322,7 +324,7 @@ pub struct PartitionSeen {
 /// The log end of a replica at one point in time, as reported by its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
-    /// When the fetch was sent. Older histories lack it, and get 0.
+    /// When the request was sent. Older histories lack it, and get 0.
     #[serde(default)]
     pub sent: Micros,
     pub at: Micros,
@@ -331,7 +333,7 @@ pub struct LogEnd {
     /// The high watermark that the node returned: the offset after the last record that consumers
     /// can read from it.
     pub end: i64,
-    /// The high watermark minus the last stable offset. `None` in older histories.
+    /// The high watermark minus the last stable offset. `None` for ListOffsets, and in older histories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_stable_lag: Option<i64>,
 }

@@ -78,6 +78,8 @@ pub struct History {
     /// Responses to Metadata.
     pub metadata: Vec<MetadataSeen>,
     pub log_ends: Vec<LogEnd>,
+    /// Responses to ListOffsets.
+    pub listed_ends: Vec<LogEnd>,
     pub faults: Vec<Fault>,
     /// Starts, ready reports and exits of the node processes.
     pub nodes: Vec<NodeEvent>,
@@ -129,6 +131,7 @@ impl History {
             Event::Committed(committed) => self.committed.push(committed),
             Event::Metadata(seen) => self.metadata.push(seen),
             Event::LogEnd(end) => self.log_ends.push(end),
+            Event::ListedEnd(end) => self.listed_ends.push(end),
             Event::FaultBegan(began) => self.faults.push(Fault {
                 began,
                 proven: None,

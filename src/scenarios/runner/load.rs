@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
 use crate::scenarios::metrics::{OffsetAtTime, available, is_down, reached};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, Workload};
@@ -31,11 +31,47 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Adds a member to each running group, and starts new clients.
-    pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
+    /// Adds clients to the load on a topic that ask for the ends of its logs with ListOffsets.
+    pub fn list_offsets(&mut self, topic: &LoadTopic) {
+        let load = self
+            .workloads
+            .iter_mut()
+            .find(|load| load.topic == topic.number);
+        load.expect("the topic is under load")
+            .add_list_offsets(&self.context, topic);
+    }
+
+    /// Waits until the clients of [`Self::list_offsets`] have a new answer for each partition.
+    pub async fn offsets_are_listed(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+        let since = self.now();
+        until_now("each leader answers ListOffsets", self.limit(), || {
+            let missing = self.context.recorder.with_history(|history| {
+                let recent = history
+                    .listed_ends
+                    .iter()
+                    .rev()
+                    .take_while(|end| end.at >= since);
+                topic
+                    .all()
+                    .find(|partition| recent.clone().all(|end| end.partition != *partition))
+            });
+            missing.map_or(Ok(()), |partition| {
+                Err(format!("no answer for {}-{}", topic.name, partition.1))
+            })
+        })
+        .await
+    }
+
+    /// Adds a member to each running group.
+    pub fn rebalance(&mut self) {
         for load in &mut self.workloads {
             load.rebalance(&self.context, &self.topics[load.topic as usize]);
         }
+    }
+
+    /// Adds a member to each running group, and starts new clients.
+    pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
+        self.rebalance();
         self.new_clients_start().await?;
         self.add_new_producers().await
     }

@@ -38,7 +38,8 @@ use super::history::{
 use super::metrics::measure;
 use super::report::{self, Conclusion, NodeFiles, RunReport};
 use super::workload::{
-    ATTEMPT_TIMEOUT, HistorySink, Leaders, Recorder, RunContext, SilentBrokers, check_responses,
+    ATTEMPT_TIMEOUT, GroupKind, HistorySink, Leaders, Recorder, RunContext, SilentBrokers,
+    check_responses,
 };
 use crate::client::producer::Acks;
 use crate::model::{Engine, Invariant, NodeId, Settings, defaults};
@@ -429,6 +430,7 @@ fn context(
         leaders: Leaders::default(),
         silent: SilentBrokers::default(),
         acks: plan.acks,
+        group_kind: GroupKind::Eager,
         run: recorder.with_history(|history| history.header.run),
     })
 }

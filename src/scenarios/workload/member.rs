@@ -21,7 +21,9 @@ use super::route::{ATTEMPT_TIMEOUT, RETRY_PAUSE};
 use super::{LoadTopic, Recorder, RunContext};
 use crate::client::admin::{Admin, CoordinatorOf};
 use crate::client::consumer::{FETCH_BYTES, FetchOptions};
-use crate::client::group::{self, MemberTimeouts, Membership, MembershipError, offsets};
+use crate::client::group::{
+    self, MemberKind, MemberTimeouts, Membership, MembershipError, offsets,
+};
 use crate::client::{ClientError, Connection, ErrorCode};
 use crate::model::NodeId;
 use crate::scenarios::history::{
@@ -46,6 +48,19 @@ const FETCH: FetchOptions = FetchOptions {
     most: FETCH_BYTES,
 };
 
+/// The results of a heartbeat whose member id is valid: success and REBALANCE_IN_PROGRESS.
+const KNOWN_MEMBER: [i16; 2] = [0, 27];
+/// A static member restarts in some rebalances, and after it has read for this long. A round of `chaos` lasts longer.
+const RESTART_AFTER: Duration = Duration::from_secs(1);
+
+/// The [`MemberKind`] of all members of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupKind {
+    Eager,
+    Static,
+    Cooperative,
+}
+
 #[derive(Debug)]
 pub struct Member {
     client: ClientId,
@@ -59,6 +74,8 @@ pub struct Member {
     last: (i32, BTreeMap<u32, i64>),
     /// The coordinator that stopped answering in the last generation.
     interrupted_at: Option<NodeId>,
+    /// The member id of a static member before its restart.
+    former_id: Option<String>,
     attempts: usize,
     has_left: bool,
     /// The last generation in which a heartbeat has succeeded.
@@ -83,6 +100,7 @@ impl Drop for Member {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum NextAction {
     Join,
+    Restart,
     Find,
     Leave,
 }
@@ -97,16 +115,30 @@ impl From<MembershipError> for NextAction {
 }
 
 impl Member {
-    pub fn new(context: &RunContext, topic: &LoadTopic, stop: watch::Receiver<bool>) -> Self {
+    pub fn new(
+        context: &RunContext,
+        topic: &LoadTopic,
+        kind: GroupKind,
+        stop: watch::Receiver<bool>,
+    ) -> Self {
+        let client = context.recorder.next_client();
+        let kind = match kind {
+            GroupKind::Eager => MemberKind::Eager,
+            GroupKind::Static => MemberKind::Static {
+                instance_id: client.to_string(),
+            },
+            GroupKind::Cooperative => MemberKind::Cooperative { owned: Vec::new() },
+        };
         Self {
-            client: context.recorder.next_client(),
+            client,
             group: Arc::from(group_of(topic)),
             context: context.clone(),
             topic: topic.clone(),
             stop,
-            membership: Membership::default(),
+            membership: Membership::new(kind),
             last: (-1, BTreeMap::new()),
             interrupted_at: None,
+            former_id: None,
             attempts: 0,
             has_left: false,
             settled_in: watch::Sender::new(None),
@@ -152,19 +184,25 @@ impl Member {
     async fn take_part(&mut self, member: &mut group::Member) -> NextAction {
         let mut stop = self.stop.clone();
         loop {
+            // A restarted member needs its new id to leave the group.
+            let may_leave = self.former_id.is_none();
             let joined = tokio::select! {
                 biased;
-                _stopped = stop.wait_for(|stop| *stop) => return NextAction::Leave,
+                _stopped = stop.wait_for(|stop| *stop), if may_leave => return NextAction::Leave,
                 joined = self.join(member) => joined,
             };
             let next = match joined {
                 Ok(partitions) => self.read(member, partitions).await,
                 Err(error) => error.into(),
             };
-            if next != NextAction::Join {
-                return next;
+            match next {
+                NextAction::Join => tokio::time::sleep(RETRY_PAUSE).await,
+                NextAction::Restart => {
+                    self.former_id = Some(member.who().id.clone());
+                    member.restart();
+                }
+                NextAction::Find | NextAction::Leave => return next,
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -173,7 +211,16 @@ impl Member {
         if self.interrupted_at.take() == Some(member.coordinator()) {
             return Ok(self.last.1.keys().copied().collect());
         }
-        member.join(&self.topic.name).await
+        let partitions = member.join(&self.topic.name).await?;
+        if let Some(id) = self.former_id.take()
+            && KNOWN_MEMBER.contains(&member.heartbeat_as(&id).await?)
+        {
+            let why = format!("{} accepted a heartbeat of {id}", member.coordinator());
+            self.context
+                .recorder
+                .record_broken("the restart of a static member fences its former id", why);
+        }
+        Ok(partitions)
     }
 
     /// Reads the assigned partitions until the generation ends.
@@ -205,6 +252,10 @@ impl Member {
         // The start positions are committed, too: the commit before a rejoin may have failed.
         let mut committed = BTreeMap::new();
         let mut next_heartbeat = Instant::now();
+        let restart_at = member
+            .who()
+            .instance_id()
+            .map(|_| Instant::now() + RESTART_AFTER);
         while !*self.stop.borrow() {
             for cursor in &mut *cursors {
                 cursor.step(reader, FETCH).await;
@@ -214,8 +265,16 @@ impl Member {
             }
             if Instant::now() >= next_heartbeat {
                 next_heartbeat = Instant::now() + HEARTBEAT_EVERY;
-                if let Err(next) = self.keep_up(member, cursors, &mut committed).await {
-                    return next;
+                match (
+                    self.keep_up(member, cursors, &mut committed).await,
+                    restart_at,
+                ) {
+                    (Err(NextAction::Join), Some(_)) if member.who().generation % 2 == 0 => {
+                        return NextAction::Restart;
+                    }
+                    (Ok(()), Some(at)) if at <= Instant::now() => return NextAction::Restart,
+                    (Err(next), _) => return next,
+                    (Ok(()), _) => {}
                 }
             }
         }

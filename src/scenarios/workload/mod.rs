@@ -14,6 +14,9 @@ mod consumer;
 mod contents;
 mod coordinator;
 mod identity;
+mod idle_consumers;
+mod list_offsets;
+mod load_profile;
 mod member;
 mod metadata_observer;
 mod new_group;
@@ -60,7 +63,9 @@ use tasks::{join, resume_panic};
 
 pub use contents::{AbortedBatches, fetched};
 pub use identity::identity_from;
-pub use member::{committed_offsets, group_of};
+pub use idle_consumers::IdleConsumers;
+pub use load_profile::LoadProfile;
+pub use member::{GroupKind, committed_offsets, group_of};
 pub use metadata_observer::{Leaders, seen as metadata_seen};
 pub use new_group::NewGroup;
 pub use operator::{Operator, Removal};
@@ -101,6 +106,8 @@ pub struct RunContext {
     /// runs.
     pub run: u64,
     pub acks: Acks,
+    /// The kind of the groups that start from now on.
+    pub group_kind: GroupKind,
 }
 
 impl RunContext {
@@ -127,29 +134,6 @@ impl LoadTopic {
     }
 }
 
-/// The clients that put load on a topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LoadProfile {
-    /// Idempotent and plain producers, consumers and a consumer group at the full rate, until the
-    /// load is stopped. Also a producer for each replica, which sends only to that replica.
-    FullLoad,
-    /// The clients of [`Self::FullLoad`] at no more than 250 records a second for each partition of three nodes,
-    /// for long scenarios.
-    ReducedLoad,
-    /// Idempotent producers only, at the full rate, until the load is stopped.
-    Idempotent,
-    /// The producers of [`Self::Idempotent`] at the rate of [`Self::ReducedLoad`].
-    ReducedIdempotent,
-    /// Idempotent producers and consumers, for this number of records in total.
-    Exactly(u64),
-    /// Plain producers with a timeout that is longer than any fault, so that they receive the
-    /// response of a leader after its pause.
-    LongTimeout,
-    /// For each broker, an idempotent producer with an id from that broker. They send few records, beside
-    /// another load.
-    NewProducers,
-}
-
 #[derive(Debug)]
 pub struct Workload {
     pub topic: u32,
@@ -160,6 +144,7 @@ pub struct Workload {
     consumers: JoinSet<()>,
     pollers: JoinSet<()>,
     members: JoinSet<()>,
+    group_kind: GroupKind,
     generations: Vec<watch::Receiver<Option<i32>>>,
     keep_open: watch::Sender<KeepOpen>,
     /// Makes the members leave their consumer group, and the pollers send their last fetch.
@@ -177,6 +162,7 @@ impl Workload {
             consumers: JoinSet::new(),
             pollers: JoinSet::new(),
             members: JoinSet::new(),
+            group_kind: context.group_kind,
             generations: Vec::new(),
             keep_open: watch::Sender::new(KeepOpen::No),
             stop: watch::Sender::new(false),
@@ -377,7 +363,7 @@ impl Workload {
     }
 
     fn add_member(&mut self, context: &RunContext, topic: &LoadTopic) {
-        let member = Member::new(context, topic, self.stop.subscribe());
+        let member = Member::new(context, topic, self.group_kind, self.stop.subscribe());
         self.generations.push(member.settled_in.subscribe());
         self.members.spawn(member.run());
     }
@@ -395,6 +381,17 @@ impl Workload {
             let stop = self.stop.subscribe();
             self.pollers
                 .spawn(cursor().poll_high_watermark(poller, stop));
+        }
+    }
+
+    /// Adds clients that ask the present and former leaders for the ends of their logs.
+    pub fn add_list_offsets(&mut self, context: &RunContext, topic: &LoadTopic) {
+        for partition in topic.all() {
+            for node in context.brokers.keys() {
+                let name = Arc::clone(&topic.name);
+                self.consumers
+                    .spawn(list_offsets::poll(context.clone(), *node, name, partition));
+            }
         }
     }
 

@@ -11,12 +11,14 @@ mod plan;
 mod respond;
 mod sessions;
 
+use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -25,7 +27,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use self::plan::{
-    FetchBudget, FetchPartitionData, diverging, is_complete, is_from_consumer, response_limit,
+    FetchBudget, FetchPartitionData, advance_past, diverging, is_complete, is_from_consumer,
+    record_bytes, response_limit,
 };
 use self::sessions::{NO_SESSION, SessionEpoch};
 use super::HandlerContext;
@@ -106,11 +109,9 @@ async fn fetch(
         return (FetchResponse::default(), None);
     };
     let hint = |topic: &FetchTopic, index| fetch.leader_hint(topic, index);
+    cx.stats.fetched_bytes.add(record_bytes(&results) as u64);
     let response = respond::respond(version, request, results, hint);
-    let bytes = respond::record_bytes(&response);
-    cx.stats.fetched_bytes.add(bytes as u64);
-    // The first batch is sent whole, even if it exceeds the reservation.
-    (response, Some(cx.outgoing.resize(memory, bytes).await))
+    (response, Some(memory))
 }
 
 fn wait_of(request: &FetchRequest) -> Duration {
@@ -149,19 +150,28 @@ impl Fetch<'_> {
             return Some(read);
         }
         drop(read);
-        loop {
+        let mut rest = Cow::Borrowed(self.request);
+        while Instant::now() < self.until {
             let replicas = self.replicas();
             let watches = watches(&replicas);
-            let read = self.read(&replicas).await?;
-            if self.until <= Instant::now() || is_complete(self.request, &read.0) {
-                return Some(read);
+            let request = &*rest;
+            let read = Fetch { request, ..*self }.read(&replicas).await?;
+            match (is_complete(request, &read.0), &rest) {
+                (true, Cow::Borrowed(_)) => return Some(read),
+                (true, Cow::Owned(_)) => break,
+                // Otherwise each append would make each waiting fetch read all its records again.
+                (false, _) if record_bytes(&read.0) > 0 => advance_past(rest.to_mut(), &read.0),
+                (false, _) => {}
             }
             // A waiting fetch holds neither records nor memory.
             drop(read);
+            let largest = || self.wait_for_memory(response_limit(self.request));
+            let _kept = OptionFuture::from(planted_bugs::waits_with_memory().then(largest)).await;
             if self.wait(watches).await == WaitResult::Last {
-                return self.read(&self.replicas()).await;
+                break;
             }
         }
+        self.read(&self.replicas()).await
     }
 
     fn replicas(&self) -> Vec<Replica> {
@@ -187,7 +197,20 @@ impl Fetch<'_> {
     }
 
     async fn read(&self, replicas: &[Replica]) -> Option<(Vec<PartitionResult>, MemoryPermit)> {
-        let (limit, memory) = self.reserve_memory(self.wanted_bytes(replicas)).await?;
+        let (limit, mut memory) = self.reserve_memory(self.wanted_bytes(replicas)).await?;
+        loop {
+            let results = self.read_up_to(limit, replicas).await;
+            let bytes = record_bytes(&results);
+            if let Some(memory) = self.cx.outgoing.resize(memory, bytes) {
+                return Some((results, memory));
+            }
+            // The first batch is sent whole, even if it exceeds the limit. It is read again after the wait.
+            drop(results);
+            memory = self.wait_for_memory(bytes).await?;
+        }
+    }
+
+    async fn read_up_to(&self, limit: usize, replicas: &[Replica]) -> Vec<PartitionResult> {
         let mut budget = FetchBudget::new(limit);
         let mut results = Vec::with_capacity(replicas.len());
         for (replica, requested) in replicas.iter().zip(self.partitions()) {
@@ -196,7 +219,7 @@ impl Fetch<'_> {
                 Err(error) => Err(*error),
             });
         }
-        Some((results, memory))
+        results
     }
 
     fn partitions(&self) -> impl Iterator<Item = &FetchPartition> {
@@ -225,9 +248,13 @@ impl Fetch<'_> {
             return Some((limit, memory));
         }
         let limit = limit.min(REDUCED_RESPONSE_BYTES);
-        let memory = outgoing.clone().take(limit);
+        Some((limit, self.wait_for_memory(limit).await?))
+    }
+
+    async fn wait_for_memory(&self, bytes: usize) -> Option<MemoryPermit> {
+        let memory = self.cx.outgoing.clone().take(bytes);
         let until = self.until.max(Instant::now() + MEMORY_WAIT);
-        Some((limit, timeout_at(until, memory).await.ok()?))
+        timeout_at(until, memory).await.ok()
     }
 
     async fn read_one(

@@ -73,7 +73,10 @@ impl GroupCoordinators {
     /// One broken link must not make clients retry: if the coordinator changes meanwhile, librdkafka stalls.
     async fn confirm_metadata(&self) -> MetadataState {
         let cluster = &self.hosted.cluster;
-        if cluster.confirm_metadata().await || cluster.confirm_metadata_through_peer().await {
+        if planted_bugs::trusts_old_metadata()
+            || cluster.confirm_metadata().await
+            || cluster.confirm_metadata_through_peer().await
+        {
             MetadataState::Usable
         } else {
             MetadataState::Unconfirmed

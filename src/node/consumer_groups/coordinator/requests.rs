@@ -11,6 +11,7 @@ use crate::node::consumer_groups::limits;
 use crate::node::consumer_groups::records::{OffsetValue, offset_key};
 use crate::node::coordinator::OpenTransaction;
 use crate::node::coordinator::records::LogRecord;
+use crate::node::planted_bugs;
 
 impl Coordinator {
     /// Handles JoinGroup. A member without an id may create the group.
@@ -47,7 +48,10 @@ impl Coordinator {
         self.with(id, |group| {
             group.heartbeat(member.member_id, member.instance, member.generation, now)
         })
-        .unwrap_or(Err(ResponseError::UnknownMemberId))
+        .map_or(
+            Err(ResponseError::UnknownMemberId),
+            planted_bugs::heartbeat_result,
+        )
     }
 
     /// Handles LeaveGroup. Returns one result per member.

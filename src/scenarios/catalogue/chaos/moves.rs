@@ -7,7 +7,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::MOVES_BACK_AT;
+use super::round::MOVES_BACK_AT;
 use crate::model::NodeId;
 use crate::scenarios::runner::{Mover, Placement};
 

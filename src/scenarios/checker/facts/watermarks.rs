@@ -1,4 +1,4 @@
-//! The high watermark and the last stable offset of each fetch response, whichever client got it.
+//! The high watermark and the last stable offset of each response to Fetch or ListOffsets, whichever client got it.
 
 use crate::model::NodeId;
 use crate::scenarios::history::{History, Micros, NodeChange, ReadAnswer, TopicPartition};
@@ -82,7 +82,8 @@ pub fn all(history: &History) -> Vec<Watermarks> {
             is_read_committed: true,
         })
     });
-    let ends = history.log_ends.iter().map(|end| Watermarks {
+    let ends = history.log_ends.iter().chain(&history.listed_ends);
+    let ends = ends.map(|end| Watermarks {
         node: end.node,
         partition: end.partition,
         sent: end.sent,

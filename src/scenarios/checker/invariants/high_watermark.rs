@@ -2,7 +2,7 @@
 //!
 //! The high watermark that one client sees, or that one process returns, must never decrease. It must
 //! not pass the records that exist, and no fetch may return records beyond it. Brokers must not reject
-//! acked offsets as out of range.
+//! acked offsets as out of range, nor list an end below them.
 
 use std::collections::BTreeMap;
 
@@ -34,6 +34,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     behind_own_acks(facts, findings);
     bounds(facts, findings);
     rejections(facts, findings);
+    stale_ends(facts, findings);
 }
 
 fn high_watermark(read: &Read) -> Option<i64> {
@@ -195,28 +196,70 @@ fn report(response: &Watermarks, but: impl FnOnce() -> String, findings: &mut Vi
     );
 }
 
+/// For each partition, the log ends that acks and responses have shown.
+fn known_ends(facts: &HistoryIndex<'_>) -> Vec<StartsAndKnownOffsets> {
+    let history = facts.history;
+    let fetched = history
+        .reads
+        .iter()
+        .map(|read| (read.partition, read.answered, high_watermark(read)));
+    let listed = history
+        .listed_ends
+        .iter()
+        .map(|listed| (listed.partition, listed.at, Some(listed.end)));
+    let acked = history.attempts.iter().map(|ack| {
+        (
+            ack.partition,
+            ack.answered,
+            ack.last_offset().map(|last| last + 1),
+        )
+    });
+    let mut partitions = vec![StartsAndKnownOffsets::default(); facts.partitions.len()];
+    for (partition, at, end) in fetched.chain(listed).chain(acked) {
+        let (_, known) = &mut partitions[facts.number(partition)];
+        known.extend(end.map(|end| KnownSince::new(at, end, 0)));
+    }
+    partitions
+}
+
+/// Reports responses to ListOffsets with an end that the log had passed on any broker. A consumer that
+/// starts there gets old records as new ones.
+fn stale_ends(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+    let (responses, mut partitions) = (&facts.history.listed_ends, known_ends(facts));
+    for (place, listed) in responses.iter().enumerate() {
+        findings.examined += 1;
+        let (starts, _) = &mut partitions[facts.number(listed.partition)];
+        starts.push((listed.sent, place));
+    }
+    for comparison in partitions {
+        largest_before(comparison, |place, known| {
+            let listed = &responses[place];
+            if listed.end < known.offset {
+                findings.broken(
+                    ViolationLocation::offset(listed.partition, listed.end),
+                    |name| {
+                        format!(
+                            "{} listed {} as the latest offset of {name} at {}, but the log had \
+                         reached offset {} at {}",
+                            listed.node, listed.end, listed.at, known.offset, known.at,
+                        )
+                    },
+                );
+            }
+        });
+    }
+}
+
 /// Reports offsets that a broker rejected as out of range, although the log had reached them. Such an
 /// error makes a consumer reset its position.
 fn rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let History {
-        reads, attempts, ..
-    } = facts.history;
-    let mut partitions = vec![StartsAndKnownOffsets::default(); facts.partitions.len()];
+    let (reads, mut partitions) = (&facts.history.reads, known_ends(facts));
     let rejected = ReadAnswer::Error {
         code: OFFSET_OUT_OF_RANGE,
     };
     for (place, read) in reads.iter().enumerate() {
-        let (starts, known) = &mut partitions[facts.number(read.partition)];
+        let (starts, _) = &mut partitions[facts.number(read.partition)];
         starts.extend((read.answer == rejected).then_some((read.sent, place)));
-        known.extend(high_watermark(read).map(|end| KnownSince::new(read.answered, end, 0)));
-    }
-    for attempt in attempts {
-        let (_, known) = &mut partitions[facts.number(attempt.partition)];
-        known.extend(
-            attempt
-                .last_offset()
-                .map(|last| KnownSince::new(attempt.answered, last + 1, 0)),
-        );
     }
     for comparison in partitions
         .into_iter()
@@ -268,7 +311,9 @@ mod tests {
     use crate::scenarios::checker::Invariant;
     use crate::scenarios::checker::findings::InvariantResult;
     use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, exit, read};
-    use crate::scenarios::history::{ClientId, Event, Micros, Read, ReadAnswer};
+    use crate::scenarios::history::{
+        ClientId, Event, LogEnd, Micros, Read, ReadAnswer, TopicPartition,
+    };
 
     fn result(history: HistoryBuilder) -> InvariantResult {
         history.result(Invariant::HighWatermark)
@@ -384,6 +429,25 @@ mod tests {
             result(restarted.event(reported(150, 4))),
             InvariantResult::Passed
         );
+    }
+
+    #[test]
+    fn list_offsets_covers_the_acks_of_other_brokers() {
+        let listed = |end, at| {
+            let response = LogEnd {
+                sent: Micros(at),
+                at: Micros(at + 1),
+                node: NodeId(2),
+                partition: TopicPartition(0, 0),
+                end,
+                last_stable_lag: None,
+            };
+            let history = HistoryBuilder::new().acked(1, 4);
+            result(history.event(Event::ListedEnd(response)))
+        };
+        assert_eq!(listed(5, 50), InvariantResult::Passed);
+        assert_eq!(listed(4, 50), InvariantResult::Failed);
+        assert_eq!(listed(4, 12), InvariantResult::Passed, "not acked yet");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! replica with its acks itself, and records a difference as a failed expectation.
 
 mod acked;
+mod commits;
 mod verify;
 
 use std::convert::Infallible;
@@ -26,6 +27,7 @@ use crate::client::{Connection, ErrorCode};
 use crate::model::TopicId;
 use crate::protocol::records::{BatchBuilder, Record};
 use acked::AckedRecords;
+use commits::{GROUPS, GroupCommits};
 
 const RETENTION_MS: i64 = 3000;
 /// Shorter than most faults, so that requests also end without a result.
@@ -52,6 +54,7 @@ pub enum Removal {
     Retention,
     DeleteRecords,
     /// The topic gets more partitions. Then it is deleted during a transaction, and created again with one.
+    /// Groups commit offsets for it.
     DeleteTopic,
 }
 
@@ -97,6 +100,8 @@ pub struct Operator {
     id: Option<TopicId>,
     /// One for each partition whose creation has succeeded.
     partitions: Vec<AckedRecords>,
+    /// Only for [`Removal::DeleteTopic`].
+    commits: [GroupCommits; GROUPS],
     writes: u64,
     timeout: Duration,
     rng: StdRng,
@@ -111,6 +116,7 @@ impl Operator {
             removal,
             id: None,
             partitions: Vec::new(),
+            commits: Default::default(),
             writes: 0,
             timeout: ANSWER_WITHIN,
             rng: StdRng::seed_from_u64(seed),
@@ -136,6 +142,10 @@ impl Operator {
                 self.add_partition().await?;
             }
             Removal::DeleteTopic if !is_write => self.shrink().await?,
+            Removal::DeleteTopic if self.rng.random() => {
+                let group = self.rng.random_range(0..GROUPS);
+                return self.check_and_commit(group).await;
+            }
             _ => {
                 let partition = self.rng.random_range(0..count);
                 return self.write(partition).await;
@@ -235,9 +245,13 @@ impl Operator {
         self.create_again().await
     }
 
-    /// Deletes the topic if it exists, and creates it with one partition and a replica on every node.
     async fn create_again(&mut self) -> RequestResult {
         let broker = self.any_broker().await?;
+        self.replace_topic(&broker).await
+    }
+
+    /// Deletes the topic if it exists, and creates it with one partition and a replica on every node.
+    async fn replace_topic(&mut self, broker: &Admin) -> RequestResult {
         let view = broker.metadata(Some(&[&self.topic])).await?;
         self.id = None;
         if let Some(id) = view.topic(&self.topic).and_then(|topic| topic.id) {
@@ -254,6 +268,9 @@ impl Operator {
         };
         self.id = broker.create_topic(topic).await?;
         self.partitions = vec![AckedRecords::default()];
+        for commits in &mut self.commits {
+            commits.acked = None;
+        }
         Ok(())
     }
 

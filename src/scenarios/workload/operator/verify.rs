@@ -18,7 +18,7 @@ const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
 
 impl Operator {
-    /// Waits until the topic and its transactional id work, and compares each replica with the acks.
+    /// Waits until the topic, its transactional id and its groups work, and compares each replica with the acks.
     pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         self.timeout = ANSWER_WITHIN;
         let what = format!("{} accepts records", self.topic);
@@ -32,6 +32,7 @@ impl Operator {
                 self.commit().await.map_err(|why| why.to_string())
             })
             .await?;
+            self.verify_groups(limit).await?;
         }
         self.compare(limit).await.map(drop)
     }

@@ -144,6 +144,28 @@ pub fn is_complete(request: &FetchRequest, results: &[PartitionResult]) -> bool 
         || results.iter().flatten().any(FetchPartitionData::is_cut)
 }
 
+pub fn record_bytes(results: &[PartitionResult]) -> usize {
+    let partitions = results.iter().flatten();
+    partitions.map(|data| data.records.len()).sum()
+}
+
+/// Changes a request so that it asks for the records after `results`, and waits for the bytes that they lack.
+pub fn advance_past(request: &mut FetchRequest, results: &[PartitionResult]) {
+    let wanted = request.min_bytes.min(response_limit(request) as i32);
+    request.min_bytes = wanted - record_bytes(results) as i32;
+    let topics = request.topics.iter_mut();
+    for (requested, result) in topics.flat_map(|topic| &mut topic.partitions).zip(results) {
+        if let Some(end) = result
+            .as_ref()
+            .ok()
+            .and_then(|data| last_end(&data.records))
+        {
+            requested.fetch_offset = end;
+            requested.last_fetched_epoch = -1;
+        }
+    }
+}
+
 /// Maximum bytes of records over all partitions: the client's limit, but at most the broker's. The
 /// first batch may exceed it.
 pub fn response_limit(request: &FetchRequest) -> usize {

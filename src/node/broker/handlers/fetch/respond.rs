@@ -124,13 +124,3 @@ fn aborted(transactions: Vec<AbortedTransaction>) -> Vec<fetch_response::Aborted
     });
     transactions.collect()
 }
-
-pub fn record_bytes(response: &FetchResponse) -> usize {
-    let partitions = response
-        .responses
-        .iter()
-        .flat_map(|topic| &topic.partitions);
-    partitions
-        .map(|data| data.records.as_ref().map_or(0, Bytes::len))
-        .sum()
-}

@@ -1,0 +1,92 @@
+//! Consumers that wait on every node for a record of an empty topic. They must cost the other clients nothing.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use super::tasks::resume_panic;
+use super::{ANSWER_WITHIN, RunContext, fetched, write_probe};
+use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+use crate::client::{ClientError, Connection};
+use crate::scenarios::error::{ScenarioError, until};
+
+/// Their largest responses are three times the memory that a node has for responses.
+const PER_NODE: usize = 24;
+/// The wait is the default of franz-go and kafkajs.
+const FETCH: FetchOptions = FetchOptions {
+    bytes: 1,
+    wait: Duration::from_secs(5),
+    most: FETCH_BYTES,
+};
+/// Pause after an error. With a shorter one, so many clients would be a load of their own.
+const BACKOFF: Duration = Duration::from_millis(250);
+
+/// The consumers end when this is dropped.
+#[derive(Debug)]
+pub struct IdleConsumers {
+    context: RunContext,
+    topic: String,
+    waiting: JoinSet<()>,
+}
+
+impl IdleConsumers {
+    /// `topic` has one empty partition with a replica on every node, and is not in the history.
+    pub fn start(context: &RunContext, topic: String) -> Self {
+        let brokers = context.brokers.values().flat_map(|addr| [*addr; PER_NODE]);
+        Self {
+            context: context.clone(),
+            waiting: brokers
+                .map(|addr| wait_for_record(addr, topic.clone()))
+                .collect(),
+            topic,
+        }
+    }
+
+    /// Writes a record, and waits until each consumer has it.
+    pub async fn wake(mut self, limit: Duration) -> Result<(), ScenarioError> {
+        let mut nodes = self.context.brokers.keys().cycle();
+        until(
+            &format!("{} accepts a record", self.topic),
+            limit,
+            async || {
+                let node = nodes.next().expect("a cluster has a broker");
+                write_probe(&self.context, &self.topic, *node).await
+            },
+        )
+        .await?;
+        until("each idle consumer gets a new record", limit, async || {
+            while let Some(ended) = self.waiting.try_join_next() {
+                resume_panic(ended);
+            }
+            match self.waiting.len() {
+                0 => Ok(()),
+                count => Err(format!("{count} of them still wait")),
+            }
+        })
+        .await
+    }
+}
+
+async fn wait_for_record(broker: SocketAddr, topic: String) {
+    while fetch_first_record(broker, &topic).await.is_err() {
+        tokio::time::sleep(BACKOFF).await;
+    }
+}
+
+async fn fetch_first_record(broker: SocketAddr, topic: &str) -> Result<(), ClientError> {
+    let connection = Connection::open(broker, ANSWER_WITHIN).await?;
+    let start = Position {
+        partition: 0,
+        offset: 0,
+    };
+    loop {
+        let request = fetch_request(topic, &[start], FETCH);
+        let response = connection.call(request, FETCH.wait + ANSWER_WITHIN).await?;
+        match fetched(response, topic, 0).map(|data| data.records.unwrap_or_default()) {
+            Ok(records) if records.is_empty() => {}
+            Ok(_) => return Ok(()),
+            Err(_code) => tokio::time::sleep(BACKOFF).await,
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Asks a broker for the end of a log with ListOffsets, as a consumer does that starts at the latest offset.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::{ANSWER_WITHIN, RunContext};
+use crate::client::admin::{Admin, OffsetSpec};
+use crate::model::NodeId;
+use crate::scenarios::history::{Event, LogEnd, TopicPartition};
+
+/// Shorter than the time for which a scenario isolates a leader that was replaced.
+const POLL_EVERY: Duration = Duration::from_millis(100);
+
+/// Records each end that `node` returns, until the task is aborted. It begins when the node leads, and goes on
+/// afterwards, like a client with old metadata.
+pub async fn poll(context: RunContext, node: NodeId, topic: Arc<str>, partition: TopicPartition) {
+    let mut ticks = interval(POLL_EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while context.leaders.of(partition) != Some(node) {
+        ticks.tick().await;
+    }
+    let (recorder, mut connected) = (&context.recorder, None);
+    loop {
+        ticks.tick().await;
+        let Some(broker) = &connected else {
+            connected = Admin::connect(context.brokers[&node], recorder.timeout(ANSWER_WITHIN))
+                .await
+                .ok();
+            continue;
+        };
+        let sent = recorder.now();
+        match broker
+            .list_offset(&topic, partition.1, OffsetSpec::Latest)
+            .await
+        {
+            Ok(end) => recorder.record(Event::ListedEnd(LogEnd {
+                sent,
+                at: recorder.now(),
+                node,
+                partition,
+                end,
+                last_stable_lag: None,
+            })),
+            Err(rejected) if rejected.code().is_some() => {}
+            Err(_no_response) => connected = None,
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The sets of clients that a scenario can start on a topic.
+
+/// The clients that put load on a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoadProfile {
+    /// Idempotent and plain producers, consumers and a consumer group at the full rate, until the
+    /// load is stopped. Also a producer for each replica, which sends only to that replica.
+    FullLoad,
+    /// The clients of [`Self::FullLoad`] at no more than 250 records a second for each partition of three nodes,
+    /// for long scenarios.
+    ReducedLoad,
+    /// Idempotent producers only, at the full rate, until the load is stopped.
+    Idempotent,
+    /// The producers of [`Self::Idempotent`] at the rate of [`Self::ReducedLoad`].
+    ReducedIdempotent,
+    /// Idempotent producers and consumers, for this number of records in total.
+    Exactly(u64),
+    /// Plain producers with a timeout that is longer than any fault, so that they receive the
+    /// response of a leader after its pause.
+    LongTimeout,
+    /// For each broker, an idempotent producer with an id from that broker. They send few records, beside
+    /// another load.
+    NewProducers,
+}

@@ -6,11 +6,12 @@ use std::time::Duration;
 use chronik_dev::client::Connection;
 use chronik_dev::client::consumer::{FetchOptions, Position, fetch_request};
 use chronik_dev::protocol::frame;
-use kafka_protocol::messages::{ApiKey, FetchRequest};
+use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::cluster::{Cluster, Data, SOON};
+use crate::user::User;
 use crate::wait::until;
 use crate::{consume, produce};
 
@@ -36,12 +37,16 @@ fn everything(wait: Duration, offset: usize) -> FetchRequest {
 async fn filled(cluster: &Cluster) -> SocketAddr {
     cluster.create_topic("orders", 1).await;
     let leader = cluster.kafka(cluster.leader("orders", 0).await);
+    append(leader, RECORDS).await;
+    leader
+}
+
+async fn append(leader: SocketAddr, records: usize) {
     let value = vec![0; RECORD_BYTES];
-    for _ in 0..RECORDS {
+    for _ in 0..records {
         let produced = produce::one(leader, ("orders", 0), &value, SOON).await;
         produced.unwrap();
     }
-    leader
 }
 
 /// Sends the requests, and reads none of their responses.
@@ -54,16 +59,48 @@ async fn send(leader: SocketAddr, requests: &[FetchRequest]) -> TcpStream {
     stream
 }
 
-async fn gets_all_records_at_once(leader: SocketAddr) -> Result<(), String> {
-    let connection = Connection::connect(leader, SOON).await.unwrap();
-    let response = connection.call(everything(Duration::ZERO, 0), SOON).await;
-    let topics = response.unwrap().responses;
-    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+fn records_in(response: &FetchResponse) -> usize {
+    let partitions = response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions);
     let records = partitions.filter_map(|partition| partition.records.as_ref());
-    match records.map(bytes::Bytes::len).sum::<usize>() {
-        bytes if bytes > RECORDS * RECORD_BYTES => Ok(()),
-        bytes => Err(format!("the response has {bytes} bytes of records")),
+    records.map(bytes::Bytes::len).sum::<usize>() / RECORD_BYTES
+}
+
+async fn records_of_one_fetch(broker: SocketAddr) -> usize {
+    let connection = Connection::connect(broker, SOON).await.unwrap();
+    let response = connection.call(everything(Duration::ZERO, 0), SOON).await;
+    records_in(&response.unwrap())
+}
+
+async fn gets_all_records_at_once(leader: SocketAddr) -> Result<(), String> {
+    match records_of_one_fetch(leader).await {
+        RECORDS => Ok(()),
+        records => Err(format!("the response has {records} records")),
     }
+}
+
+#[tokio::test]
+async fn a_fetch_that_waits_for_several_appends_gets_all_their_records() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let leader = filled(&cluster).await;
+    let connection = Connection::connect(leader, SOON).await.unwrap();
+    let request =
+        everything(Duration::from_mins(5), RECORDS - 1).with_min_bytes(4 * RECORD_BYTES as i32);
+    let response = connection.send(request).await.unwrap();
+    append(leader, 3).await;
+    assert_eq!(records_in(&response.within(SOON).await.unwrap()), 4);
+}
+
+#[tokio::test]
+async fn a_relay_holds_one_mebibyte_of_records_for_a_client() {
+    let user = User::new();
+    let status = user.up(&["--nodes", "1", "--client-links"]);
+    user.data(&["topic", "create", "orders", "--partitions", "1"]);
+    let relay = status["bootstrap"].as_str().unwrap().parse().unwrap();
+    append(relay, 4).await;
+    assert_eq!(records_of_one_fetch(relay).await, 2);
 }
 
 #[tokio::test]

@@ -81,7 +81,12 @@ impl FrameBuffer {
     /// Removes the frame that [`FrameBuffer::peek`] returned.
     pub fn take(&mut self, size: usize) -> Bytes {
         self.buffer.advance(PREFIX);
-        self.buffer.split_to(size).freeze()
+        let frame = self.buffer.split_to(size).freeze();
+        if size > LARGE_READ && self.buffer.is_empty() {
+            // The empty rest would keep the frame's memory for as long as the client is idle.
+            self.buffer = BytesMut::new();
+        }
+        frame
     }
 
     /// Reads what has arrived; returns 0 at the end of the stream. Cancelling the read loses no

@@ -14,6 +14,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use super::batches;
 use super::entries::{
@@ -30,6 +31,9 @@ use crate::protocol::records::BatchHeader;
 const ROWS_AT_ONCE: u64 = 512;
 /// A read starts again if entries are removed meanwhile. After this many attempts it fails.
 const ATTEMPTS: usize = 16;
+/// Limits the reads of batches that run at once. Each loads whole entries, which may be far larger than the memory
+/// that its fetch has reserved.
+static BATCH_READS: Semaphore = Semaphore::const_new(8);
 
 impl GroupLog {
     /// Returns the entries of an index range in order: at most `max_bytes` of payload, but at least
@@ -41,6 +45,7 @@ impl GroupLog {
 
     /// Like [`GroupLog::read_batches`], without blocking.
     pub async fn batches(&self, from: i64, below: i64, max_bytes: usize) -> io::Result<Bytes> {
+        let _permit = BATCH_READS.acquire().await;
         self.read_async(move |reader| reader.batches(from, below, max_bytes))
             .await
     }

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind, ResponseKind};
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
@@ -33,6 +33,10 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const LENGTH: usize = 4;
 /// The most requests without a response, and the most delayed frames in each direction.
 const QUEUE: usize = 256;
+/// The most delayed bytes in each direction: five requests of the size that producers allow by default.
+const DELAYED_BYTES: usize = 5 << 20;
+/// After a larger frame the read buffer is freed, so that an idle client does not keep it.
+const KEPT_BUFFER_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone)]
 pub struct ClientRoute {
@@ -134,8 +138,9 @@ impl ClientConnection {
             if let Some(refusal) = self.refuse_new_api_versions(&bytes) {
                 pending = Some(refusal);
                 bytes.clear();
-            } else if let Some((api, frame::Request { head, body, .. })) = self.decode(&bytes) {
+            } else if let Some((api, frame::Request { head, mut body, .. })) = self.decode(&bytes) {
                 has_fetched |= api == ApiKey::Fetch;
+                let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
                 let rejection = self.use_fault(api, |effect| match effect {
                     ClientEffect::Fail(filter, code) if !is_cut => {
@@ -145,16 +150,8 @@ impl ClientConnection {
                 });
                 match &rejection {
                     Some(Rejection::Whole(_)) => bytes.clear(),
-                    Some(Rejection::Part(_, rest)) => {
-                        let encoded = frame::encode_request(
-                            api,
-                            head.api_version,
-                            head.correlation_id,
-                            self.observer.client_id(),
-                            rest,
-                        );
-                        bytes = encoded.map_err(io::Error::other)?;
-                    }
+                    Some(Rejection::Part(_, rest)) => bytes = self.encode(api, head, rest)?,
+                    None if is_limited => bytes = self.encode(api, head, &body)?,
                     None => {}
                 }
                 let observed = self.observer.request(body);
@@ -181,6 +178,12 @@ impl ClientConnection {
             self.observer.consumer_closed();
         }
         Ok(())
+    }
+
+    fn encode(&self, api: ApiKey, head: RequestHead, body: &RequestKind) -> io::Result<Bytes> {
+        let client_id = self.observer.client_id();
+        frame::encode_request(api, head.api_version, head.correlation_id, client_id, body)
+            .map_err(io::Error::other)
     }
 
     /// A newer broker would accept a version of ApiVersions that the relay cannot read. Its client would
@@ -397,10 +400,19 @@ impl<'a> FrameReader<'a> {
     }
 
     async fn read(&mut self) {
-        match self.frames.next().await {
-            Some(Ok(frame)) => self.arrived.push_back((Instant::now(), frame.freeze())),
-            _ => self.is_open = false,
+        let Some(Ok(frame)) = self.frames.next().await else {
+            self.is_open = false;
+            return;
+        };
+        if frame.len() > KEPT_BUFFER_BYTES && self.frames.read_buffer().is_empty() {
+            *self.frames.read_buffer_mut() = BytesMut::new();
         }
+        self.arrived.push_back((Instant::now(), frame.freeze()));
+    }
+
+    fn has_room(&self) -> bool {
+        let bytes: usize = self.arrived.iter().map(|(_, frame)| frame.len()).sum();
+        self.arrived.len() < QUEUE && bytes < DELAYED_BYTES
     }
 
     /// Reads unless a frame is waiting. Returns when the first one arrived; `None` at the end.
@@ -416,7 +428,7 @@ impl<'a> FrameReader<'a> {
         let arrived = self.first().await?;
         let mut faults = connection.route.faults.subscribe();
         while arrived.elapsed() < connection.delay() {
-            let has_room = self.is_open && self.arrived.len() < QUEUE;
+            let has_room = self.is_open && self.has_room();
             tokio::select! {
                 () = sleep_until(arrived + connection.delay()) => {}
                 _ = faults.changed() => {}

@@ -1,4 +1,4 @@
-//! The changes that a relay makes to messages: error responses, addresses and API versions.
+//! The changes that a relay makes to messages: error responses, addresses, API versions and the size of fetches.
 
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
@@ -33,6 +33,21 @@ const DECODED: [ApiKey; 11] = [
 ];
 /// Later versions have topic ids, which a client may have learned without passing a relay.
 const LAST_FETCH_WITH_NAMES: i16 = 12;
+
+/// The most bytes of records in a fetch response; only its first batch may be larger. A relay holds a whole
+/// response for each client that does not read. This is what clients fetch from one partition by default.
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// Lowers the size limit of a fetch to [`FETCH_BYTES`]. Returns whether the request has changed.
+pub fn limit_fetch(request: &mut RequestKind) -> bool {
+    match request {
+        RequestKind::Fetch(fetch) if fetch.max_bytes > FETCH_BYTES => {
+            fetch.max_bytes = FETCH_BYTES;
+            true
+        }
+        _ => false,
+    }
+}
 
 pub fn decoded_api(key: i16) -> Option<ApiKey> {
     DECODED.into_iter().find(|api| *api as i16 == key)

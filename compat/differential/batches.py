@@ -16,6 +16,7 @@ CRC_AT, CRC_FROM, SEQUENCE_AT = 17, 21, 53
 # A defect writes a value into a field of the header: its position, its format, and the value.
 DEFECTS = {
     "no max timestamp": (35, ">q", lambda records: -1),
+    "first timestamp as max": (35, ">q", lambda records: records[0]["timestamp"]),
     "last timestamp as max": (35, ">q", lambda records: records[-1]["timestamp"]),
     "base offset": (0, ">q", lambda records: 5),
     "magic 3": (16, ">b", lambda records: 3),
@@ -27,6 +28,8 @@ DEFECTS = {
     "no records": (57, ">i", lambda records: 0),
     "huge count": (57, ">i", lambda records: 2**31 - 1),
 }
+# A broker stores these batches, so only they can affect later steps. They are drawn more often.
+TOLERATED_DEFECTS = ["no max timestamp", "first timestamp as max", "last timestamp as max"]
 OTHER_DEFECTS = ["checksum", "garbage", "huge count and delta", "two batches", "cut"]
 # In ms after the client's `epoch_ms`; None is a record without a timestamp.
 TIMES = st.sampled_from([0, 1000, 2000, 3000, 4000] * 4 + [-48 * HOUR, 2 * HOUR, None])
@@ -34,7 +37,7 @@ RECORD = st.tuples(st.sampled_from(["k", "l", "m"] * 4 + [None]), mostly(10, 10,
 BATCH = {
     "records": st.lists(RECORD, min_size=1, max_size=4),
     "codec": st.sampled_from(CODECS),
-    "defect": mostly(None, *DEFECTS, *OTHER_DEFECTS),
+    "defect": st.sampled_from([None] * 32 + TOLERATED_DEFECTS * 8 + [*DEFECTS, *OTHER_DEFECTS]),
 }
 
 

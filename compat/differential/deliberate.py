@@ -8,6 +8,7 @@ from collections import namedtuple
 from itertools import permutations
 from pathlib import Path
 
+from .batches import TOLERATED_DEFECTS
 from .producers import NEW
 from .topics import COMPACTED
 
@@ -16,7 +17,6 @@ Deliberate = namedtuple("Deliberate", "name reason applies")
 
 
 OUT_OF_ORDER = "OUT_OF_ORDER_SEQUENCE_NUMBER"
-TOLERATED_DEFECTS = ("no max timestamp", "last timestamp as max")
 INVALID_BATCH = (
     "INVALID_TIMESTAMP",
     "INVALID_RECORD",

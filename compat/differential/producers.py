@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from . import batches
 from .client import error, mostly, operation, until, versions
-from .records import EARLIEST, LATEST, read_all, read_compacted
+from .records import EARLIEST, LATEST, list_offsets_of_all_records, read_all, read_compacted
 from .topics import COMPACTED, PARTITIONS, TOPICS, exists, list_offset, set_configs
 
 IDEMPOTENT, OLD, NEW = "idempotent", "old protocol", "new protocol"
@@ -94,7 +94,11 @@ def send(client, topic, partition, batch, version, transactional_id=None, acks=-
 )
 def produce(client, topic, partition, records, codec, defect, acks, version):
     batch = batches.encode(list(batches.numbered(client, records)), codec, defect)
-    return send(client, topic, partition, batch, version, acks=acks)
+    result = send(client, topic, partition, batch, version, acks=acks)
+    if defect and not result["error"] and topic != COMPACTED:
+        # A broker that stores a wrong header must not rely on it.
+        result["by time"] = list_offsets_of_all_records(client, topic)
+    return result
 
 
 def is_known(client, session, topic, partition):

@@ -101,6 +101,16 @@ def list_offsets(client, topic, partition, time, isolation, epoch, version):
     }
 
 
+@operation(topic=TOPICS)
+def list_offsets_of_all_records(client, topic):
+    """Searches for the timestamp of each record."""
+    found = {}
+    for partition in range(len(describe(client, topic).partitions)):
+        for time in {time for _, _, _, time in read_all(client, topic, partition)} - {None, "now"}:
+            found[partition, time] = list_offset(client, topic, partition, client.epoch_ms + time).offset
+    return {"offsets": sorted(found.items())} if found else {"error": "skipped"}
+
+
 def end_of_epoch(client, topic, partition, epoch, version=4):
     wanted = {"partition": partition, "current_leader_epoch": -1, "leader_epoch": epoch}
     topics = [{"topic": client.name(topic), "partitions": [wanted]}]

@@ -17,12 +17,14 @@ from .groups import NAMES
 
 STEPS = 60
 SEQUENCES_PER_SEED = 12
+# An operation is left out after it has needed this many seconds to show a difference, mostly by a timeout.
+SLOW_SECONDS = 4
 # The seeds take turns with these weights of operations. With all operations at once, few sequences would get far.
 THEMES = [
     dict.fromkeys(OPERATIONS, 1),
     {
-        **dict.fromkeys(["produce", "list_offsets"], 8),
-        **dict.fromkeys(["produce_idempotently", "fetch"], 4),
+        "produce": 10,
+        **dict.fromkeys(["produce_idempotently", "fetch", "list_offsets", "list_offsets_of_all_records"], 4),
         **dict.fromkeys(["offset_for_leader_epoch", "delete_records", "alter_config", "restart"], 1),
         **dict.fromkeys(["expire_records", "compact", "create_topic_again"], 1),
     },
@@ -47,9 +49,18 @@ class Search:
         self.brokers, self.began, self.seconds = brokers, time.monotonic(), seconds
         self.sequences, self.succeeded, self.failed = 0, Counter(), Counter()
         self.listed, self.found = Counter(), {}
+        self.left_out = set()
 
     def is_over(self):
         return time.monotonic() - self.began > self.seconds
+
+    def run(self, comparison, step):
+        if step["operation"] not in self.left_out:
+            began = time.monotonic()
+            self.count(step, comparison.run(step))
+            difference = comparison.difference
+            if difference and not difference.deliberate() and time.monotonic() - began > SLOW_SECONDS:
+                self.left_out.add(step["operation"])
 
     def count(self, step, observed):
         name = step["operation"]
@@ -113,7 +124,7 @@ def state_machine(search, weights):
             step, comparison = {"operation": name, **arguments}, self.comparison
             # Hypothesis fills up its first sequences with one step.
             if comparison and not comparison.difference and comparison.steps[-2:] != [step] * 2:
-                search.count(step, comparison.run(step))
+                search.run(comparison, step)
 
         return stateful.rule(**strategies)(run)
 

@@ -15,7 +15,7 @@ pub const RECORDS: u64 = 30;
 pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.step("asking every broker");
     run.all_listed().await?;
-    run.metadata_leader().await?;
+    run.metadata_has_leader().await?;
 
     let hello = run.topic("hello", PARTITIONS, &[]).await?;
     run.load(&hello, LoadProfile::Exactly(RECORDS)).await?;

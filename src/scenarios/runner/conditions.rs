@@ -293,7 +293,7 @@ impl ScenarioRun {
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
         self.expect_in_time(self.all_listed().await)?;
-        self.expect_in_time(self.metadata_leader().await.map(drop))?;
+        self.expect_in_time(self.metadata_has_leader().await)?;
         let topic = self.create("formation", 1, &[]).await?;
         self.expect_in_time(self.serves(&topic).await)?;
         self.expect_in_time(self.metrics_answer().await)?;
@@ -390,20 +390,35 @@ impl ScenarioRun {
 
     /// Waits until all nodes report the same metadata leader. This reads the nodes' status, because
     /// brokers may name themselves as the controller in metadata responses (KIP-590).
-    pub async fn metadata_leader(&self) -> Result<NodeId, ScenarioError> {
+    pub async fn metadata_has_leader(&self) -> Result<(), ScenarioError> {
         until("the metadata has one leader", self.limit(), async || {
             self.same_leader().await
         })
         .await
     }
 
-    async fn same_leader(&self) -> Result<NodeId, String> {
+    /// Waits until the first node reports a metadata leader, and returns it.
+    pub async fn metadata_leader(&self) -> Result<NodeId, ScenarioError> {
+        until("the metadata has a leader", self.limit(), async || {
+            let nodes = self.node_statuses().await?;
+            let leader = nodes.first().and_then(|node| node.metadata.leader);
+            leader.ok_or_else(|| String::from("the first node reports none"))
+        })
+        .await
+    }
+
+    async fn same_leader(&self) -> Result<(), String> {
         let nodes = self.node_statuses().await?;
         let leaders = nodes.iter().map(|node| (node.node, node.metadata.leader));
         let leaders: Vec<_> = leaders.collect();
-        let first = leaders.first().and_then(|(_, leader)| *leader);
-        let agreed = first.filter(|_| leaders.iter().all(|(_, leader)| *leader == first));
-        agreed.ok_or_else(|| format!("the nodes report {leaders:?}"))
+        let first = leaders.first().map(|(_, leader)| *leader);
+        let agree = leaders
+            .iter()
+            .all(|(_, leader)| leader.is_some() && Some(*leader) == first);
+        if agree {
+            return Ok(());
+        }
+        Err(format!("the nodes report {leaders:?}"))
     }
 
     pub async fn metrics_answer(&self) -> Result<(), ScenarioError> {

@@ -141,10 +141,10 @@ pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
     drops
 }
 
-/// Bugs `ack-at-append` and `ack-without-majority`: whether the number of entries in flight is
-/// unlimited. With a limit, a leader that cannot reach a majority would soon stop acking.
+/// Bugs `ack-at-append`, `ack-without-majority` and `index-ahead-of-log`: whether the number of entries in flight is
+/// unlimited. With a limit, an isolated leader might append only entries that its followers still got.
 pub fn takes_without_bound() -> bool {
-    acks_at_append() || planted(Bug::AckWithoutMajority)
+    acks_at_append() || leads_alone()
 }
 
 /// Bug `serve-before-own-commit`: a follower applies an entry only when its records are three

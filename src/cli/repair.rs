@@ -10,7 +10,7 @@ use super::cluster::{Cluster, ClusterNameArgs};
 use super::outcome::{CommandResult, Exit, Failure, Outcome};
 use super::printer::Printer;
 use super::runtime::block_on;
-use crate::model::NodeId;
+use crate::model::{LostRecords, NodeId};
 use crate::supervisor::{
     ClusterHandle, NodeAction, Selector, StuckGroup, accept_loss, set_data_aside, stuck_groups,
 };
@@ -76,7 +76,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             return Ok(shown(&cluster, &groups));
         }
         refuse_while_down(&cluster, &handle, &args.without).await?;
-        for node in handle.status().await?.nodes {
+        let before = handle.status().await?;
+        for node in &before.nodes {
             accept(Path::new(&node.data_dir))?;
         }
         if !args.without.is_empty() {
@@ -84,11 +85,25 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             handle.act(NodeAction::Start, without, None).await?;
         }
         served(&handle).await?;
-        let lines: Vec<String> = groups.iter().map(kept).collect();
-        let data =
-            json!({ "groups": groups.iter().map(as_json).collect::<Vec<_>>(), "accepted": true });
-        Ok(Outcome::new(data).with_text(lines.join("\n")))
+        let mut losses = handle.status().await?.losses;
+        losses.retain(|loss| !before.losses.contains(loss));
+        Ok(repaired(&groups, &losses))
     })
+}
+
+/// `groups` lacks the partitions whose replicas could not run before the repair.
+fn repaired(groups: &[StuckGroup], losses: &[LostRecords]) -> Outcome {
+    let others = losses
+        .iter()
+        .filter(|loss| groups.iter().all(|stuck| stuck.group != loss.partition));
+    let lines: Vec<String> = groups
+        .iter()
+        .map(kept)
+        .chain(others.map(ToString::to_string))
+        .collect();
+    let groups: Vec<Value> = groups.iter().map(as_json).collect();
+    let data = json!({ "groups": groups, "losses": losses, "accepted": true });
+    Outcome::new(data).with_text(lines.join("\n"))
 }
 
 /// Kills nodes and moves their data aside.

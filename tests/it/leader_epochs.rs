@@ -58,6 +58,14 @@ impl Orders {
         self.partition().await.epoch
     }
 
+    async fn repair(&self) {
+        until("the nodes report the partition", async || {
+            let text = self.user.ok(&["repair", "--accept-loss"]);
+            text.contains("orders/0").then_some(()).ok_or(text)
+        })
+        .await;
+    }
+
     fn remove_disks(&self, nodes: &[NodeId]) {
         for node in nodes {
             let data = &self.status["nodes"][node.position()]["data_dir"];
@@ -89,8 +97,31 @@ async fn the_epoch_rises_after_a_repair_from_an_old_copy() {
     orders.run("down");
     orders.remove_disks(&replicas[1..]);
     orders.run("up -d");
-    orders.run("repair --accept-loss");
+    orders.repair().await;
     assert!(orders.partition().await.epoch > before);
+}
+
+#[tokio::test]
+async fn a_leader_whose_followers_have_lost_their_disks_serves_after_a_repair() {
+    let orders = Orders::create(5, 3);
+    let before = orders.partition().await;
+    let mut followers = before.replicas;
+    followers.retain(|node| Some(*node) != before.leader);
+    orders.run(&format!("kill {},{}", followers[0], followers[1]));
+    orders.remove_disks(&followers);
+    orders.run("start all");
+    orders.repair().await;
+    assert!(orders.partition().await.epoch > before.epoch);
+}
+
+#[tokio::test]
+async fn a_repair_without_the_only_replica_names_the_partition() {
+    let orders = Orders::create(3, 1);
+    let replica = orders.partition().await.replicas[0].to_string();
+    let text = orders
+        .user
+        .ok(&["repair", "--accept-loss", "--without", &replica]);
+    assert!(text.contains("orders/0 had no complete replica"), "{text}");
 }
 
 #[tokio::test]

@@ -45,7 +45,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// the lost records. The partitions recover after the metadata group, so this must be long enough
 /// for both.
 const ACCEPTED_FOR: Duration = Duration::from_mins(1);
-/// If a replica has not recovered after this time and its group has no leader, the group is
+/// If a replica has not recovered after this time and no leader can restore it, the group is
 /// reported as stuck. This is much longer than an election, which takes milliseconds.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
 /// A partition goes on this many terms later for each loss of records, because its last terms may have been known
@@ -129,8 +129,8 @@ struct Recoverer {
     cluster: Cluster,
     accept_loss: PathBuf,
     accepted_at: Option<Instant>,
-    /// For each replica that has not recovered, when a pass first failed to recover it. If its
-    /// group has no leader, it counts as stuck [`STUCK_AFTER`] later.
+    /// For each replica that has not recovered, when a pass first failed to recover it. If no
+    /// leader can restore it, it counts as stuck [`STUCK_AFTER`] later.
     since: HashMap<GroupId, Instant>,
     /// The partitions that have no leader and in which this node cannot be elected, with the time from which
     /// it asks whether another member can.
@@ -273,10 +273,8 @@ impl Recoverer {
         let conclusion = replica
             .conclusion()
             .filter(|_| replica.own.recovery.needs_reports());
-        let stuck = self.cluster.leadership(group.id()).leader.is_none()
-            && replica.own.recovery != RecoveryState::Complete;
         match accepts {
-            AcceptLoss::Loss if conclusion.is_none() && stuck => {
+            AcceptLoss::Loss if conclusion.is_none() && self.is_blocked(group.id(), replica) => {
                 // Each recorded loss raises the term, so a repetition would interrupt the election.
                 let is_known = |best: &RecoveryTarget| matches!(replica.own.recovery, RecoveryState::CatchesUp { to } if Some(to) <= best.end);
                 replica.best_copy().filter(|best| !is_known(best))
@@ -315,12 +313,19 @@ impl Recoverer {
         Ok(())
     }
 
-    /// Whether a group has no leader, and its replica on this node lost entries and has not
-    /// recovered for [`STUCK_AFTER`].
+    /// Whether a replica has lost entries that no leader can restore. A leader that has outlived the disks of a
+    /// majority cannot: they may have had the entries of a later one.
+    fn is_blocked(&self, id: GroupId, replica: &RecoveringReplica) -> bool {
+        let has_no_leader = self.cluster.leadership(id).leader.is_none();
+        let are_too_many_lost = replica.own.recovery.needs_reports()
+            && replica.reports.len() == replica.others.len()
+            && replica.conclusion().is_none();
+        replica.own.recovery != RecoveryState::Complete && (has_no_leader || are_too_many_lost)
+    }
+
+    /// Whether a replica has been blocked for [`STUCK_AFTER`].
     fn is_stuck(&mut self, id: GroupId, replica: &RecoveringReplica) -> bool {
-        if self.cluster.leadership(id).leader.is_some()
-            || replica.own.recovery == RecoveryState::Complete
-        {
+        if !self.is_blocked(id, replica) {
             self.since.remove(&id);
             return false;
         }

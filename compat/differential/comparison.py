@@ -55,7 +55,8 @@ def observe(client, step):
         return function(client, **arguments)
     except ConnectionResetError:
         return {"error": "connection closed"}
-    except (AssertionError, OSError) as failure:
+    except Exception as failure:
+        # Invalid records make the decoder raise any kind of error.
         # The address makes this a difference even if both brokers fail.
         return {"error": type(failure).__name__, "failure": f"{client.address}: {failure}"}
 

@@ -204,6 +204,10 @@ impl FetchBudget {
             return records;
         }
         if !self.is_first && records.len() > self.room(partition_max_bytes) {
+            // The response is full. Each further partition would read a batch, most likely in vain.
+            if records.len() > self.left {
+                self.left = 0;
+            }
             return Bytes::new();
         }
         self.is_first = false;

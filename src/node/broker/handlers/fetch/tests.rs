@@ -245,9 +245,19 @@ fn the_first_batch_comes_whole_and_later_ones_need_room() {
     assert!(budget.accept(Bytes::new(), 60).is_empty());
     assert_eq!(budget.accept(large.slice(..60), 60).len(), 60);
     assert_eq!(budget.limit(60), Some(40));
-    assert!(budget.accept(large.slice(..50), 60).is_empty());
+    assert!(budget.accept(large.slice(..30), 20).is_empty());
     assert_eq!(budget.accept(large.slice(..40), 60).len(), 40);
     assert_eq!(budget.limit(60), None);
+}
+
+#[test]
+fn no_partition_is_read_after_a_batch_that_exceeds_the_response() {
+    let (records, most) = (batch(0, 1), i32::MAX);
+    let mut budget = FetchBudget::new(records.len() + 1);
+    assert_eq!(budget.accept(records.clone(), most), records);
+    assert_eq!(budget.limit(most), Some(1));
+    assert!(budget.accept(records, most).is_empty());
+    assert_eq!(budget.limit(most), None);
 }
 
 #[test]

@@ -269,6 +269,18 @@ async fn a_broker_behind_a_script_gets_its_time_to_stop() {
     assert!(user.cluster().join("node-1/clean").exists());
 }
 
+#[test]
+fn a_script_can_be_paused_while_it_starts_a_command() {
+    let user = User::new();
+    let engine = "name = 'busy'\ncommand = ['sh', '-c', 'while env true; do :; done']";
+    let engine = user.file("e.toml", engine);
+    user.up(&["--nodes", "1", "--engine", &engine, "--wait", "none"]);
+    for _ in 0..40 {
+        user.ok(&["pause", "1"]);
+        user.ok(&["resume", "1"]);
+    }
+}
+
 /// A node of another cluster answers in place of a broker that the signal has not reached.
 #[test]
 fn a_broker_that_still_answers_fails_a_pause() {

@@ -259,6 +259,11 @@ impl NodeProcess {
         }
     }
 
+    /// Sends a signal to the process alone, not to its children. Does nothing if the node has exited.
+    pub fn signal_parent(&self, signal: Signal) -> io::Result<()> {
+        send(&self.child, signal)
+    }
+
     /// Makes the node flush and exit without transferring its leaderships.
     pub fn close_stdin(&mut self) {
         self.stdin = None;

@@ -134,11 +134,14 @@ async fn execute(
     Ok(None)
 }
 
+/// Stops the process, and then its children. A shell that is starting a command waits in `vfork`, and
+/// would never stop if the child stopped first.
 async fn pause(process: &mut NodeProcess) -> io::Result<Option<NodeEvent>> {
-    process.signal(Signal::SIGSTOP)?;
+    process.signal_parent(Signal::SIGSTOP)?;
     let deadline = Instant::now() + PAUSED_WITHIN;
     while process.pid().is_some() {
         if is_stopped(process) {
+            process.signal(Signal::SIGSTOP)?;
             return Ok(Some(NodeEvent::Paused));
         }
         if Instant::now() > deadline {

@@ -29,7 +29,7 @@ const SAMPLE_WITHIN: Duration = Duration::from_millis(200);
 /// the background, because the scenario waits for the result.
 const NEWEST_WITHIN: Duration = Duration::from_secs(3);
 /// How long a scenario waits until a node has indexed its newest records.
-const INDEXED_WITHIN: Duration = Duration::from_secs(5);
+const INDEXED_WITHIN: Duration = Duration::from_secs(12);
 /// The client waits for a response this much longer than the time limit of the search. A node may
 /// wait for unreachable nodes until that limit, and only then respond without them.
 const WAITS_FOR_OTHERS: Duration = Duration::from_millis(400);
@@ -39,6 +39,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const PAGE: usize = 5_000;
 /// Pause before a page is requested again because some of its records were not found yet.
 const AGAIN: Duration = Duration::from_millis(50);
+/// The HTTP status of a node that reaches no leader of any partition.
+const SERVICE_UNAVAILABLE: u16 = 503;
 
 #[derive(Debug, Clone)]
 pub struct Searcher {
@@ -54,6 +56,27 @@ struct SearchResponse {
     #[serde(rename = "_shards")]
     shards: Shards,
     hits: Hits,
+    timed_out: bool,
+    #[serde(rename = "_chronik", default)]
+    index: IndexProgress,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct IndexProgress {
+    /// The number of records that the node has yet to index.
+    lag: u64,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SearchError {
+    #[error(transparent)]
+    NoResponse(#[from] http::HttpError),
+    #[error("{code}: {body:.200}")]
+    Rejected { code: u16, body: String },
+    #[error("invalid search response: {0}")]
+    Invalid(#[from] serde_json::Error),
+    #[error("{} of {} shards failed", .0.failed, .0.total)]
+    Partial(Shards),
 }
 
 #[derive(Debug, Deserialize)]
@@ -88,35 +111,32 @@ impl Searcher {
         }
     }
 
-    /// Searches for the newest records of every partition. Repeats this until the node finds no
-    /// newer ones, because it may still be indexing.
+    /// Searches for the newest records of every partition. Repeats this until the node has indexed
+    /// all of its records, or rejects the search.
     pub async fn read_newest(&self) {
         let deadline = Instant::now() + INDEXED_WITHIN;
         let read = async |partition| {
-            let mut newest = None;
-            while Instant::now() < deadline {
-                let now = self.sample(partition, NEWEST_WITHIN).await;
-                if now <= newest {
-                    break;
-                }
-                newest = now;
+            while self.sample(partition, NEWEST_WITHIN).await && Instant::now() < deadline {
+                tokio::time::sleep(AGAIN).await;
             }
         };
         join_all(self.topic.all().map(read)).await;
     }
 
-    /// Searches for the newest records of a partition, and returns the highest offset found. Errors
-    /// are ignored, because every record is searched for at the end.
-    async fn sample(&self, partition: TopicPartition, within: Duration) -> Option<i64> {
+    /// Searches for the newest records of a partition, and returns whether the node may have newer
+    /// ones. Errors are not recorded, because every record is searched for at the end.
+    async fn sample(&self, partition: TopicPartition, within: Duration) -> bool {
         let sent = self.recorder.now();
         let query = format!("_partition:{}", partition.1);
         let page = format!(
             "sort=_offset:desc&size={NEWEST}&timeout={}ms",
             within.as_millis()
         );
-        let answer = self.ask(&query, &page, within + WAITS_FOR_OTHERS).await;
-        let hits = answer.ok()?.hits.hits;
-        let newest = hits.iter().map(|hit| hit.offset).max();
+        let response = match self.ask(&query, &page, within + WAITS_FOR_OTHERS).await {
+            Ok(response) => response,
+            Err(SearchError::Rejected { code, .. }) => return code != SERVICE_UNAVAILABLE,
+            Err(_) => return true,
+        };
         self.recorder.record(Event::Search(SearchRead {
             node: self.node,
             partition,
@@ -124,9 +144,9 @@ impl Searcher {
             answered: self.recorder.now(),
             goal: None,
             unread: None,
-            hits: records(partition, hits),
+            hits: records(partition, response.hits.hits),
         }));
-        newest
+        response.timed_out || response.index.lag > 0
     }
 
     /// Searches for all records below `goal`, page by page. Repeats a page until it is complete or
@@ -143,7 +163,7 @@ impl Searcher {
             match self.page(partition, from..goal, deadline).await {
                 Ok(found) => hits.extend(found),
                 Err(why) => {
-                    unread = Some(why);
+                    unread = Some(why.to_string());
                     break;
                 }
             }
@@ -165,7 +185,7 @@ impl Searcher {
         partition: TopicPartition,
         Range { start, end }: Range<i64>,
         deadline: Instant,
-    ) -> Result<Vec<Hit>, String> {
+    ) -> Result<Vec<Hit>, SearchError> {
         let (number, last) = (partition.1, start + PAGE as i64 - 1);
         let query = format!("_partition:{number}+AND+_offset:%5B{start}+TO+{last}%5D");
         // Ask for one hit more than there are offsets, to detect records that are found twice.
@@ -173,9 +193,9 @@ impl Searcher {
         let expected = PAGE.min((end - start) as usize);
         loop {
             let answer = self.ask(&query, &page, ANSWER_WITHIN).await;
-            let found = answer.and_then(|SearchResponse { shards, hits }| match shards {
+            let found = answer.and_then(|SearchResponse { shards, hits, .. }| match shards {
                 Shards { failed: 0, .. } => Ok(hits.hits),
-                Shards { total, failed } => Err(format!("{failed} of {total} shards failed")),
+                _ => Err(SearchError::Partial(shards)),
             });
             let complete = found.as_ref().is_ok_and(|hits| hits.len() >= expected);
             if complete || Instant::now() > deadline {
@@ -190,19 +210,15 @@ impl Searcher {
         query: &str,
         page: &str,
         within: Duration,
-    ) -> Result<SearchResponse, String> {
+    ) -> Result<SearchResponse, SearchError> {
         let topic = &self.topic.name;
         let path = format!("/{topic}/_search?q={query}&{page}&_source=false");
-        let answer = http::get(self.addr, &path, within).await;
-        let (code, body) = answer.map_err(|error| error.to_string())?;
+        let (code, body) = http::get(self.addr, &path, within).await?;
         if code != 200 {
-            let body = String::from_utf8_lossy(&body);
-            return Err(format!(
-                "{code}: {}",
-                body.chars().take(200).collect::<String>()
-            ));
+            let body = String::from_utf8_lossy(&body).into_owned();
+            return Err(SearchError::Rejected { code, body });
         }
-        serde_json::from_slice(&body).map_err(|error| format!("invalid search response: {error}"))
+        Ok(serde_json::from_slice(&body)?)
     }
 }
 

@@ -93,6 +93,9 @@ class Comparison:
             self.difference = Difference(self.steps, ours, kafka)
         return ours
 
+    def can_continue(self):
+        return not self.difference and not groups.have_different_leaders(*self.clients)
+
     def add_arrivals(self, *observations):
         quiet_at = time.monotonic() + QUIET_SECONDS
 
@@ -120,7 +123,7 @@ class Comparison:
 def replay(brokers, steps):
     comparison = Comparison(brokers)
     for step in steps:
-        if not comparison.difference:
+        if comparison.can_continue():
             comparison.run(step)
     comparison.close()
     return comparison
@@ -134,6 +137,7 @@ def check_stored(brokers, file):
     listed = next((one for one in DELIBERATE if one.name == file.stem), None)
     if listed is None:
         assert difference is None, f"\n{difference}"
+        assert comparison.steps == steps, "the brokers chose different group leaders before the last step"
     else:
         assert difference, "the brokers no longer differ; remove the entry from deliberate.py"
         assert difference.deliberate() is listed and difference.steps == steps, f"\n{difference}"

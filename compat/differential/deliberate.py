@@ -66,6 +66,19 @@ def has_two_mistakes(step, ours, kafka):
     return is_rest_equal and any(own in first and other in second for first, second in permutations(made, 2))
 
 
+def is_stable_offset_deleted(step, ours, kafka):
+    if step["operation"] != "fetch" or "offsets" not in kafka:
+        return False
+    start, stable, end = kafka["offsets"]
+    return stable < start and ours == {**kafka, "offsets": (start, start, end)}
+
+
+def is_sync_unanswered(step, ours, kafka):
+    response = {"error": "UNKNOWN_MEMBER_ID", "assignment": b""}
+    member = kafka.get("member")
+    return step["operation"] == "leave_group" and member not in kafka and ours == {**kafka, member: response}
+
+
 DELIBERATE = [
     Deliberate(
         "first-sequence-number",
@@ -81,11 +94,11 @@ DELIBERATE = [
         "producer-older-than-its-topic",
         "A producer that is older than a topic may begin at any sequence number, so that it goes on after the topic "
         "was created again. So may any producer after the log start has moved. Kafka rejects that in "
-        "the transactions of KIP-890.",
+        "the transactions of KIP-890, and after a transaction marker of the producer.",
         lambda step, ours, kafka: (
             begins_with_gap(ours, kafka)
             and ours["records were deleted"]
-            and step.get("producer") == NEW
+            and step["operation"] == "produce_in_transaction"
             and errors(ours, kafka) == (None, OUT_OF_ORDER)
         ),
     ),
@@ -99,6 +112,12 @@ DELIBERATE = [
         "largest-timestamp-of-a-deleted-record",
         "ListOffsets returns no offset below the log start. Kafka does so for the largest timestamp (KIP-734).",
         lambda step, ours, kafka: kafka.get("is deleted") and not ours["error"] and not ours["is deleted"],
+    ),
+    Deliberate(
+        "deleted-start-of-a-transaction",
+        "The last stable offset is never below the log start. Kafka's is, if DeleteRecords ends within the first batch "
+        "of an open transaction.",
+        is_stable_offset_deleted,
     ),
     Deliberate(
         "unreadable-batch",
@@ -128,6 +147,11 @@ DELIBERATE = [
             and ours["is subscribed"] == bool(ours["error"])
             and set(errors(ours, kafka)) == {None, "GROUP_SUBSCRIBED_TO_TOPIC"}
         ),
+    ),
+    Deliberate(
+        "sync-of-a-removed-member",
+        "If a member is removed while its SyncGroup waits, that request gets UNKNOWN_MEMBER_ID. Kafka never answers it.",
+        is_sync_unanswered,
     ),
     Deliberate(
         "two-mistakes",

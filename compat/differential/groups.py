@@ -58,6 +58,12 @@ def is_waiting(client):
     return any(member.pending for member in client.members.values())
 
 
+def have_different_leaders(ours, kafka):
+    """Whether the brokers have told different members to lead. Each may choose when the group leader has left."""
+    leaders = [{name for name, member in client.members.items() if member.led} for client in (ours, kafka)]
+    return bool(leaders[0] - leaders[1] and leaders[1] - leaders[0])
+
+
 def arrivals(client):
     """Takes the responses that have arrived for waiting members."""
     arrived = {}
@@ -154,12 +160,14 @@ def heartbeat(client, member, drift, version):
 
 @operation(member=MEMBERS, version=versions(0, 5))
 def leave_group(client, member, version):
-    fields = member_fields(client, chosen(client, member))
+    member = chosen(client, member)
+    fields = member_fields(client, member)
     instance = fields.pop("group_instance_id")
     response = client.call(
         "LeaveGroup", version, **fields, members=[{"member_id": fields["member_id"], "group_instance_id": instance}]
     )
-    return {"error": error(response.error_code or sum(one.error_code for one in response.members or []))}
+    code = response.error_code or sum(one.error_code for one in response.members or [])
+    return {"error": error(code), "member": member}
 
 
 @operation(version=versions(0, 6))

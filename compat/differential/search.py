@@ -123,7 +123,7 @@ def state_machine(search, weights):
         def run(self, **arguments):
             step, comparison = {"operation": name, **arguments}, self.comparison
             # Hypothesis fills up its first sequences with one step.
-            if comparison and not comparison.difference and comparison.steps[-2:] != [step] * 2:
+            if comparison and comparison.can_continue() and comparison.steps[-2:] != [step] * 2:
                 search.run(comparison, step)
 
         return stateful.rule(**strategies)(run)

@@ -397,7 +397,9 @@ impl Partition {
             let range = from..below;
             let base = self.group.log().batch_with_timestamp(timestamp, range);
             let records = self.records_at(base)?;
-            let mut kept = records.iter().filter(|record| record.offset >= from);
+            let mut kept = records
+                .iter()
+                .filter(|record| (from..below).contains(&record.offset));
             if let Some(record) = kept.find(|record| record.timestamp >= timestamp) {
                 return Ok(Some(self.hit(record)));
             }

@@ -5,7 +5,6 @@
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Lines, Seek, Write};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio};
@@ -215,7 +214,6 @@ pub(crate) fn talk(output: &Output) -> String {
 /// nodes are free: the clusters of other tests, such as those with random ports, are in the same range.
 pub(crate) fn base() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let is_free = |port| TcpListener::bind(format!("127.0.0.1:{port}")).is_ok();
     let mut bases = std::iter::repeat_with(|| {
         let turn = u32::from(NEXT.fetch_add(1, Ordering::Relaxed));
         16_000 + (std::process::id() * 61 + turn * 407) % 12_000
@@ -228,6 +226,14 @@ pub(crate) fn base() -> String {
     };
     let base = bases.find(|base| ports(*base).all(is_free));
     base.expect("no port base is free").to_string()
+}
+
+/// Binds without listening. A child that another test is starting has a copy of the socket until its
+/// `exec`, and the copy of a listener would block the port.
+fn is_free(port: u32) -> bool {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], port as u16).into()).is_ok()
 }
 
 /// The pids of the nodes in the output of `status`.

@@ -139,11 +139,12 @@ DELIBERATE = [
     ),
     Deliberate(
         "subscription-during-a-rebalance",
-        "During a rebalance, OffsetDelete goes by the topics that the members ask for now. Kafka goes by those of the "
-        "last generation.",
+        "During a rebalance, and after a static member has restarted with other topics, OffsetDelete goes by the "
+        "topics that the members ask for now. Kafka goes by those at the start of the generation.",
         lambda step, ours, kafka: (
             step["operation"] == "delete_offset"
-            and ours.get("state") == kafka.get("state") == "PreparingRebalance"
+            and ours.get("state") == kafka.get("state")
+            and (ours.get("state") == "PreparingRebalance" or ours.get("has resubscribed"))
             and ours["is subscribed"] == bool(ours["error"])
             and set(errors(ours, kafka)) == {None, "GROUP_SUBSCRIBED_TO_TOPIC"}
         ),

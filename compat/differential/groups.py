@@ -33,6 +33,8 @@ class Member:
     # Its subscription in the last generation, and in its last JoinGroup request.
     topic: str = ""
     requested_topic: str = ""
+    # A static member can restart with another subscription, and stay in its generation.
+    has_resubscribed: bool = False
 
 
 def member_of(client, name):
@@ -79,6 +81,8 @@ def joined(member, response):
         if error(response.error_code) in ("UNKNOWN_MEMBER_ID", "FENCED_INSTANCE_ID"):
             member.id = ""
         return {"error": error(response.error_code)}
+    has_changed = member.has_resubscribed or member.topic != member.requested_topic
+    member.has_resubscribed = has_changed and member.generation == response.generation_id
     member.id, member.generation, member.protocol = response.member_id, response.generation_id, response.protocol_name
     member.topic = member.requested_topic
     member.led = tuple(one.member_id for one in response.members)
@@ -277,7 +281,12 @@ def delete_offset(client, topic, partition):
         for name, member in client.members.items()
         if member.pending or name in listed
     ]
-    return {"error": error(code), "state": group["state"], "is subscribed": topic in subscribed}
+    return {
+        "error": error(code),
+        "state": group["state"],
+        "is subscribed": topic in subscribed,
+        "has resubscribed": any(member.has_resubscribed for name, member in client.members.items() if name in listed),
+    }
 
 
 def is_stored(client):

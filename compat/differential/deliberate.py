@@ -114,6 +114,14 @@ DELIBERATE = [
         lambda step, ours, kafka: kafka.get("is deleted") and not ours["error"] and not ours["is deleted"],
     ),
     Deliberate(
+        "largest-timestamp-in-an-open-transaction",
+        "With `read_committed`, ListOffsets returns the largest timestamp below the last stable offset. Kafka returns "
+        "no offset while a later record has a larger one.",
+        lambda step, ours, kafka: (
+            ours.get("passes over a transaction") and not kafka["error"] and kafka["offset"] == -1
+        ),
+    ),
+    Deliberate(
         "deleted-start-of-a-transaction",
         "The last stable offset is never below the log start. Kafka's is, if DeleteRecords ends within the first batch "
         "of an open transaction.",

@@ -98,7 +98,15 @@ def list_offsets(client, topic, partition, time, isolation, epoch, version):
         "offset": found.offset,
         "time": batches.relative(client, found.timestamp),
         "is deleted": 0 <= found.offset < list_offset(client, topic, partition, EARLIEST).offset,
+        "passes over a transaction": time == MAX_TIMESTAMP
+        and is_before_largest(client, topic, partition, found.offset),
     }
+
+
+def is_before_largest(client, topic, partition, offset):
+    """Whether this record is below the last stable offset, and the one with the largest timestamp is not."""
+    stable = list_offset(client, topic, partition, LATEST, isolation=1).offset
+    return 0 <= offset < stable <= list_offset(client, topic, partition, MAX_TIMESTAMP).offset
 
 
 @operation(topic=TOPICS)

@@ -3,15 +3,17 @@
 //! Command and flag names are a stable interface, because scripts use them. The arguments of a
 //! command are in its own file.
 
-use clap::{Args, Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use serde_json::json;
 
-use super::outcome::Outcome;
-use super::render::ColorChoice;
-use super::{
+use super::commands::{
     bench, completions, consume, doctor, down, engine, env, faults, logs, ls, metrics, net, node,
-    nodes, ports, produce, repair, run, scenario, search, status, topic, ui, up, verdict, verify,
+    nodes, ports, produce, repair, run, scenario, search, status, supervise, topic, ui, up,
+    verdict, verify,
 };
+use super::output::outcome::{CommandResult, Outcome};
+use super::output::printer::{Global, Printer};
+use crate::supervisor::NodeAction;
 
 /// A real, Raft-replicated, Kafka-compatible cluster on this machine.
 #[derive(Debug, Parser)]
@@ -28,35 +30,6 @@ pub struct Arguments {
     pub global: Global,
     #[command(subcommand)]
     pub command: Command,
-}
-
-#[derive(Debug, Args)]
-pub struct Global {
-    /// Print the result as one JSON object on stdout
-    #[arg(long, global = true, help_heading = "Output")]
-    pub json: bool,
-    /// Print only errors
-    #[arg(
-        short,
-        long,
-        global = true,
-        conflicts_with = "verbose",
-        help_heading = "Output"
-    )]
-    pub quiet: bool,
-    /// Print more details
-    #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = "Output")]
-    pub verbose: u8,
-    /// When to use color
-    #[arg(
-        long,
-        global = true,
-        value_enum,
-        default_value_t,
-        value_name = "WHEN",
-        help_heading = "Output"
-    )]
-    pub color: ColorChoice,
 }
 
 #[derive(Debug, Subcommand)]
@@ -142,7 +115,7 @@ pub enum Command {
     ExecEngine { spec: std::path::PathBuf },
 }
 
-pub fn version() -> Outcome {
+fn version() -> Outcome {
     let version = env!("CARGO_PKG_VERSION");
     Outcome::new(json!({ "version": version })).with_text(format!("chronik-dev {version}"))
 }
@@ -164,9 +137,48 @@ Exit codes:
 Example:
   chronik-dev up --nodes 3";
 
+pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
+    match command {
+        Command::Up(args) => up::run(printer, &args),
+        Command::Down(args) => down::run(printer, &args),
+        Command::Status(args) => status::run(printer, &args),
+        Command::Ls(args) => ls::run(printer, &args),
+        Command::Ports(args) => ports::run(printer, &args),
+        Command::Logs(args) => logs::run(printer, &args),
+        Command::Kill(args) => nodes::kill(printer, &args),
+        Command::Stop(args) => nodes::run_timed(printer, NodeAction::Stop, &args),
+        Command::Start(args) => nodes::run_untimed(printer, NodeAction::Start, &args),
+        Command::Restart(args) => nodes::run_untimed(printer, NodeAction::Restart, &args),
+        Command::Pause(args) => nodes::run_timed(printer, NodeAction::Pause, &args),
+        Command::Resume(args) => nodes::run_untimed(printer, NodeAction::Resume, &args),
+        Command::Net(args) => net::run(printer, &args),
+        Command::Faults(args) => faults::run(printer, &args),
+        Command::Env(args) => env::run(printer, &args),
+        Command::Run(args) => run::run(printer, &args),
+        Command::Scenario(args) => scenario::run(printer, &args),
+        Command::Compare(args) => scenario::compare::run(printer, &args),
+        Command::Engine(args) => engine::run(&args),
+        Command::ExecEngine { spec } => engine::exec(&spec),
+        Command::Verdict(args) => verdict::run(printer, &args),
+        Command::Doctor(args) => doctor::run(printer, &args),
+        Command::Repair(args) => repair::run(printer, &args),
+        Command::Bench(args) => bench::run(printer, &args),
+        Command::Topic(args) => topic::run(printer, &args),
+        Command::Produce(args) => produce::run(printer, &args),
+        Command::Consume(args) => consume::run(printer, &args),
+        Command::Search(args) => search::run(printer, &args),
+        Command::Ui(args) => ui::run(printer, &args),
+        Command::Metrics(args) => metrics::run(printer, &args),
+        Command::Verify(args) => verify::run(printer, &args),
+        Command::Completions(args) => completions::run(printer, &args, &Arguments::command()),
+        Command::Version => Ok(version()),
+        Command::Node(args) => node::run(printer, &args),
+        Command::Supervise => supervise::run(printer),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
 
     use super::*;
 

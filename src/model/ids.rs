@@ -142,6 +142,39 @@ impl fmt::Display for GroupId {
     }
 }
 
+/// The low bits of a [`MemberId`] that hold the node's id.
+const NODE_BITS: u32 = 16;
+
+/// The id of a replica in its Raft group. A node that gets a replica again is a new member, so no
+/// earlier membership entry names it, and no earlier vote or acknowledgement counts for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct MemberId(pub u64);
+
+impl MemberId {
+    /// `joined_at` is the index in the metadata log at which the node got the replica, or 0 if it has
+    /// had the replica from the start.
+    pub fn new(node: NodeId, joined_at: u64) -> Self {
+        Self(joined_at << NODE_BITS | node.0)
+    }
+
+    pub fn node(self) -> NodeId {
+        NodeId(self.0 & ((1 << NODE_BITS) - 1))
+    }
+
+    pub fn joined_at(self) -> u64 {
+        self.0 >> NODE_BITS
+    }
+}
+
+impl fmt::Display for MemberId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.joined_at() {
+            0 => write!(f, "{}", self.node()),
+            index => write!(f, "{} (since metadata index {index})", self.node()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

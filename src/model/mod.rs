@@ -11,19 +11,23 @@ mod duration;
 pub mod engine;
 mod ids;
 mod invariant;
+mod metadata_outcome;
 mod node;
 mod report;
 mod seal;
 mod settings;
 mod status;
 pub mod template;
+mod voters;
 
 pub use bug::Bug;
 pub use cluster::{ClientListener, ClusterSpec, NodePorts, PortPlan, Service};
 pub use duration::{DurationError, parse_duration, show_duration};
 pub use engine::Engine;
+pub use ids::MemberId;
 pub use ids::{BootId, ClusterId, GroupId, NodeId, TopicId};
 pub use invariant::Invariant;
+pub use metadata_outcome::MetadataOutcome;
 pub use node::{NodeSpec, Peer};
 pub use report::{NodeExit, NodeReport};
 pub use seal::{SealError, seal, unseal};
@@ -32,3 +36,4 @@ pub use status::{
     LastingRetry, LinkStatus, LostRecords, MetadataStatus, NodeStatus, PartitionStatus,
     ReplicaRole, StuckReplica,
 };
+pub use voters::Voters;

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::start::FatalError;
+use super::error::FatalError;
 use crate::model::defaults::{ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE};
 use crate::model::{ClusterId, NodeId, NodeSpec, seal, unseal};
 

@@ -9,6 +9,7 @@ mod broker;
 mod cluster;
 mod consumer_groups;
 mod coordinator;
+mod error;
 mod http;
 mod identity;
 mod leadership;
@@ -29,9 +30,10 @@ mod transactions;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use self::error::FatalError;
+use self::report::report;
 use crate::model::{NodeExit, NodeReport, NodeSpec};
 
-use self::report::report;
 #[cfg(fuzzing)]
 pub use self::storage::fuzz::damage_and_recover;
 
@@ -43,12 +45,12 @@ const MOST_WORKERS: usize = 4;
 /// Linux forgets that request when the calling thread ends.
 pub fn run(spec: &NodeSpec) -> NodeExit {
     if let Err(error) = shutdown::bind_to_parent(spec.parent_pid) {
-        return fatal(&start::FatalError::precondition(error));
+        return fatal(&FatalError::precondition(error));
     }
     let _log = logging::start();
     let runtime = match runtime(spec) {
         Ok(runtime) => runtime,
-        Err(error) => return fatal(&start::FatalError::precondition(error.to_string())),
+        Err(error) => return fatal(&FatalError::precondition(error.to_string())),
     };
     let ended = runtime.block_on(start::run_node(spec.clone()));
     // Do not wait for blocking threads: the one that reads stdin ends only when the parent closes
@@ -84,7 +86,7 @@ fn runtime(spec: &NodeSpec) -> std::io::Result<tokio::runtime::Runtime> {
     builder.enable_all().build()
 }
 
-fn fatal(failure: &start::FatalError) -> NodeExit {
+fn fatal(failure: &FatalError) -> NodeExit {
     tracing::error!(error = failure.what, "the node stops after a fatal error");
     report(&NodeReport::Fatal {
         error: failure.what.clone(),

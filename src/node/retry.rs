@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use super::metadata::MetadataImage;
 use crate::model::{GroupId, LastingRetry, NodeId};
 
 /// Shorter retries are normal, for example during an election.
@@ -75,14 +74,14 @@ fn failing() -> MutexGuard<'static, BTreeMap<u64, FailingWork>> {
 }
 
 /// The work that has failed for longer than usual.
-pub fn lasting(node: NodeId, image: &MetadataImage) -> Vec<LastingRetry> {
+pub fn lasting(node: NodeId, name_of: impl Fn(GroupId) -> String) -> Vec<LastingRetry> {
     let failing = failing();
     let lasting = failing
         .values()
         .filter(|work| work.since.elapsed() >= SHOWN_AFTER);
     let describe = |work: &FailingWork| LastingRetry {
         node,
-        what: format!("{} of {}", work.what, image.name_of(work.group)),
+        what: format!("{} of {}", work.what, name_of(work.group)),
         why: work.why.clone(),
         for_ms: work.since.elapsed().as_millis() as u64,
     };

@@ -14,15 +14,14 @@ use super::cluster::{
     run_node_maintenance, run_preferred_leaders, run_readiness, run_reassignments, run_recovery,
     run_space,
 };
-use super::http;
+use super::error::FatalError;
 use super::identity::{self, StoredIndex};
 use super::leadership::{
     ElectionTriggers, GossipReceiver, GossipSender, LeaderTable, LogEnds, hand_over, run_elections,
 };
 use super::link::Links;
-use super::metadata::{MemberId, MetadataApplier};
+use super::metadata::MetadataApplier;
 use super::partition::{CompactionThread, NodeContext};
-use super::planted_bugs;
 use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes, is_only_voter};
 use super::report::report;
 use super::requests::PeerRequestRouter;
@@ -31,7 +30,8 @@ use super::shutdown::{self, HasParent, ShutdownRequest};
 use super::storage::{
     DamagedLog, KeptRecords, LogKind, Storage, StorageError, StorageOptions, VoterCheck,
 };
-use crate::model::{BootId, GroupId, NodeExit, NodeId, NodeReport, NodeSpec};
+use super::{http, planted_bugs};
+use crate::model::{BootId, GroupId, MemberId, NodeExit, NodeId, NodeReport, NodeSpec};
 use crate::ports;
 
 /// How long a stopping node waits for its Raft groups, and then for its peer connections, to shut
@@ -44,43 +44,6 @@ const IMMEDIATE_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 /// Maximum number of [`LogEnds`] messages that wait for the election task. Before an election, the
 /// nodes send each other the last log positions of their replicas.
 const LOG_ENDS: usize = 256;
-
-#[derive(Debug)]
-pub struct FatalError {
-    pub exit: NodeExit,
-    pub what: String,
-    pub hint: Option<String>,
-}
-
-impl FatalError {
-    pub fn precondition(what: String) -> Self {
-        Self {
-            exit: NodeExit::Precondition,
-            what,
-            hint: None,
-        }
-    }
-
-    pub fn io(what: &str, error: &std::io::Error) -> Self {
-        Self {
-            exit: NodeExit::Precondition,
-            what: format!("{what}: {error}"),
-            hint: None,
-        }
-    }
-
-    fn storage(error: &StorageError) -> Self {
-        let exit = match error {
-            StorageError::Refused(_) => NodeExit::Precondition,
-            StorageError::Io { .. } => NodeExit::Storage,
-        };
-        Self {
-            exit,
-            what: error.to_string(),
-            hint: None,
-        }
-    }
-}
 
 /// A running node, with the channels that open its Kafka port and announce its shutdown to its
 /// tasks.
@@ -336,7 +299,7 @@ async fn start_metadata_group(
     applier: MetadataApplier,
 ) -> Result<(), FatalError> {
     let log = cluster.storage.group(GroupId::METADATA, LogKind::Opaque);
-    let log = log.map_err(|error| FatalError::storage(&error))?;
+    let log = log.map_err(|error| storage_failed(&error))?;
     planted_bugs::found_metadata(log.state().last.map(|last| last.index));
     let members = GroupMembership {
         me: MemberId::new(cluster.spec.node, 0),
@@ -384,7 +347,7 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
         }),
     };
     let (storage, damage) =
-        Storage::open(&spec.data_dir, options).map_err(|error| FatalError::storage(&error))?;
+        Storage::open(&spec.data_dir, options).map_err(|error| storage_failed(&error))?;
     for DamagedLog { group, what, kept } in &damage {
         tracing::error!(%group, what, ?kept, "found a damaged log");
         let text = match kept {
@@ -410,4 +373,16 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
         report(&NodeReport::Notice { text });
     }
     Ok(storage)
+}
+
+fn storage_failed(error: &StorageError) -> FatalError {
+    let exit = match error {
+        StorageError::Refused(_) => NodeExit::Precondition,
+        StorageError::Io { .. } => NodeExit::Storage,
+    };
+    FatalError {
+        exit,
+        what: error.to_string(),
+        hint: None,
+    }
 }

@@ -5,7 +5,7 @@
 
 pub mod application;
 pub mod bench;
-pub mod catalogue;
+pub mod catalog;
 pub mod checker;
 mod error;
 pub mod history;

@@ -14,51 +14,43 @@
 //! ```
 
 mod actor;
-mod clients;
+mod api;
 mod control;
 mod engine;
-mod error;
-mod event;
-mod network;
+mod handle;
+mod probe;
 mod process;
+mod relay;
 mod run;
 mod startup;
 mod state_dir;
-mod status;
 #[cfg(test)]
 mod tests;
 
 pub use actor::SupervisorExit;
-pub use clients::fault::{ClientEffect, ClientFault, FaultApi, RequestFilter};
-pub use clients::traffic;
-pub use control::client::{ClusterEvents, ClusterHandle, FaultGuard, locate, wipe};
+pub use api::{
+    ActionResult, AwaitedNodes, ClusterEvent, ClusterName, ClusterState, ClusterStatus,
+    CompletedPhase, ControlError, ControlErrorCode, DataLocation, FaultView, LastErrors,
+    LaunchRequest, LinkMode, NodeAction, NodePartitionStats, NodeState, NodeView, Problem,
+    ProcessExit, Selector, StartPhase, escape, is_error, last_line, traffic,
+};
 pub use control::election::leader_for;
-pub use control::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
-pub use control::{ActionResult, NodeAction, selector::Selector};
-pub use engine::register_profiles;
-pub use error::{ControlError, ControlErrorCode, Problem};
-pub use event::{ClusterEvent, StartPhase};
-pub use network::Fault;
-pub use process::init::run_as_init;
-pub use process::launcher::{
+pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard, locate, wipe};
+pub use handle::launcher::{
     StopOutcome, SupervisorProcess, launch, launcher_gone, read_request, write_events,
 };
-pub use process::log_tail::{escape, is_error, last_line};
+pub use handle::profile::register_profiles;
+pub use handle::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
+pub use process::init::run_as_init;
 pub use process::spawn::{ExitWatcher, Spawner, exec_engine, shell_command};
 pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
 pub use process::user_command::{ProcessGroup, StdoutTarget, UserCommand, has_terminal};
-pub use process::{exit::LastErrors, exit::ProcessExit};
+pub use relay::clients::fault::{ClientEffect, ClientFault, FaultApi, RequestFilter};
+pub use relay::peers::Fault;
 pub use run::supervise;
 pub use startup::error::{PortConflict, StartError};
 pub use startup::prepare::{DryRun, dry_run, refuse_contradiction};
-pub use startup::{
-    conditions::AwaitedNodes,
-    request::{DataLocation, LaunchRequest, LinkMode},
-};
+pub use state_dir::user_dirs::{UserDirs, ensure_private};
 pub use state_dir::{
     ClusterDir, ClusterEntry, DirectoryError, abandoned, find, list, register, sweep,
-};
-pub use state_dir::{name::ClusterName, user_dirs::UserDirs, user_dirs::ensure_private};
-pub use status::{
-    ClusterState, ClusterStatus, CompletedPhase, FaultView, NodePartitionStats, NodeState, NodeView,
 };

@@ -17,16 +17,15 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::actor::{Event, Supervisor, SupervisorExit};
-use super::clients::ClientRelays;
+use super::api::{ClusterEvent, LaunchRequest};
 use super::control::server::ControlSocket;
-use super::engine::register_profiles;
-use super::event::ClusterEvent;
-use super::network::Relays;
+use super::handle::profile::register_profiles;
 use super::process::spawn::{Spawner, assert_main_thread};
 use super::process::termination_signals::TerminationSignals;
+use super::relay::clients::ClientRelays;
+use super::relay::peers::Relays;
 use super::startup::error::StartError;
 use super::startup::prepare::{PreparedCluster, prepare, remove_if_new, take};
-use super::startup::request::LaunchRequest;
 use super::state_dir::user_dirs::UserDirs;
 
 /// How many events a slow listener may lag behind before it misses some.

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use chronik_dev::model::{Engine, NodeId};
-use chronik_dev::scenarios::catalogue::Scenario;
+use chronik_dev::scenarios::catalog::Scenario;
 use chronik_dev::scenarios::history::{
     ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult, Header, Healed,
     LoadClient, MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent, PartitionSeen,

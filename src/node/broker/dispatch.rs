@@ -207,19 +207,24 @@ impl RequestTask {
                     .await
                     .into()
             }
-            request => {
-                let request = match administer(cx, version, request).await {
-                    Ok(response) => return Some(response),
-                    Err(request) => request,
-                };
-                match cx.transactions.handle(version, request).await {
-                    Ok(response) => response,
-                    Err(request) => {
-                        let client = (client_id, self.client.ip());
-                        return self.groups.handle(version, client, request).await;
-                    }
-                }
+            RequestKind::AddPartitionsToTxn(_)
+            | RequestKind::EndTxn(_)
+            | RequestKind::DescribeTransactions(_)
+            | RequestKind::ListTransactions(_) => cx.transactions.handle(version, request).await?,
+            RequestKind::JoinGroup(_)
+            | RequestKind::SyncGroup(_)
+            | RequestKind::Heartbeat(_)
+            | RequestKind::LeaveGroup(_)
+            | RequestKind::OffsetCommit(_)
+            | RequestKind::OffsetFetch(_)
+            | RequestKind::OffsetDelete(_)
+            | RequestKind::DescribeGroups(_)
+            | RequestKind::ListGroups(_)
+            | RequestKind::DeleteGroups(_) => {
+                let client = (client_id, self.client.ip());
+                self.groups.handle(version, client, request).await?
             }
+            _ => administer(cx, version, request).await?,
         })
     }
 
@@ -264,13 +269,13 @@ impl RequestTask {
         }
     }
 }
-/// Handles the requests of admin clients. Returns any other request.
+/// Handles the requests of admin clients. `None` for any other request.
 async fn administer(
     cx: &HandlerContext,
     version: i16,
     request: RequestKind,
-) -> Result<ResponseKind, RequestKind> {
-    Ok(match request {
+) -> Option<ResponseKind> {
+    Some(match request {
         RequestKind::CreateTopics(it) => create_topics::handle(cx, version, &it).await.into(),
         RequestKind::DeleteTopics(it) => delete_topics::handle(cx, version, &it).await.into(),
         RequestKind::DeleteRecords(it) => delete_records::handle(cx, &it).await.into(),
@@ -304,6 +309,6 @@ async fn administer(
         RequestKind::DescribeClientQuotas(_) => describe_client_quotas::handle().into(),
         RequestKind::GetTelemetrySubscriptions(it) => telemetry::subscriptions(&it).into(),
         RequestKind::PushTelemetry(it) => telemetry::push(&it).into(),
-        request => return Err(request),
+        _ => return None,
     })
 }

@@ -18,7 +18,7 @@ impl Broker {
             }
             other => {
                 let handled = self.transactions.handle(version, other).await;
-                handled.map_err(|_| "not a request between brokers".to_owned())?
+                handled.ok_or("not a request between brokers")?
             }
         };
         let frame = encode_response(&request.head, &response);

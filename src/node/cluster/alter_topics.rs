@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::changes::{CreateMode, no_answer, too_many_partitions, unexpected};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster};
-use crate::model::{NodeId, TopicId};
-use crate::node::metadata::{Command, ConfigChange, Outcome, PartitionImage, TopicImage};
+use crate::model::{MetadataOutcome, NodeId, TopicId};
+use crate::node::metadata::{Command, ConfigChange, PartitionImage, TopicImage};
 
 /// AlterConfigs requests have no timeout of their own.
 const ALTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ impl Cluster {
         let deadline = Instant::now() + ALTER_TIMEOUT;
         let command = Command::AlterConfigs { topic, change };
         match self.propose(&command, deadline).await.map_err(no_answer)? {
-            Outcome::ConfigsAltered { index } => {
+            MetadataOutcome::ConfigsAltered { index } => {
                 let update = TopicUpdate {
                     topic,
                     index,
@@ -46,7 +46,7 @@ impl Cluster {
                 drop(self.await_update(&update, deadline).await);
                 Ok(())
             }
-            Outcome::NoSuchTopic => Err(deleted()),
+            MetadataOutcome::NoSuchTopic => Err(deleted()),
             _ => Err(unexpected()),
         }
     }
@@ -118,14 +118,14 @@ impl Cluster {
     }
 }
 
-fn check_added(count: u32, outcome: &Outcome) -> Result<(), ApiError> {
+fn check_added(count: u32, outcome: &MetadataOutcome) -> Result<(), ApiError> {
     match outcome {
-        Outcome::Done => Ok(()),
-        Outcome::NoSuchTopic => Err(deleted()),
-        Outcome::TooManyPartitions { have, max } => {
+        MetadataOutcome::Done => Ok(()),
+        MetadataOutcome::NoSuchTopic => Err(deleted()),
+        MetadataOutcome::TooManyPartitions { have, max } => {
             Err(too_many_partitions(count as usize, *have, *max))
         }
-        Outcome::PartitionsExist { have } => {
+        MetadataOutcome::PartitionsExist { have } => {
             let message = format!("the topic has {have} partitions already");
             Err(ApiError::new(ResponseError::InvalidPartitions, message))
         }

@@ -16,11 +16,10 @@ use tokio::time::Instant;
 use super::placement::{ReplicaPlacer, extra_voter};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster, NewTopic};
-use crate::model::{GroupId, NodeId, TopicId, defaults};
+use crate::model::{GroupId, MetadataOutcome, NodeId, TopicId, defaults};
 use crate::node::link::{Channel, LinkError, PeerMethod};
 use crate::node::metadata::{
-    Command, MetadataImage, Outcome, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss,
-    TopicImage,
+    Command, MetadataImage, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss, TopicImage,
 };
 use crate::node::raft::{ApplyResult, WriteError};
 
@@ -86,7 +85,7 @@ impl Cluster {
     async fn delete_topic(&self, id: TopicId, deadline: Instant) -> Result<(), ApiError> {
         let outcome = self.propose(&Command::DeleteTopic { id }, deadline).await;
         let result = match outcome.map_err(no_answer)? {
-            Outcome::Done => Ok(()),
+            MetadataOutcome::Done => Ok(()),
             _ => Err(ApiError::new(
                 ResponseError::UnknownTopicId,
                 "no such topic",
@@ -121,7 +120,7 @@ impl Cluster {
         }
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let outcome = self.propose(&Command::AllocateProducerIds, deadline).await;
-        let Ok(Outcome::ProducerIds { first }) = outcome else {
+        let Ok(MetadataOutcome::ProducerIds { first }) = outcome else {
             return Err(ResponseError::CoordinatorNotAvailable);
         };
         // Two callers may both have requested a block of ids. The second block then replaces the
@@ -181,7 +180,7 @@ impl Cluster {
         &self,
         command: &Command,
         deadline: Instant,
-    ) -> Result<Outcome, ResponseError> {
+    ) -> Result<MetadataOutcome, ResponseError> {
         let payload: Bytes = serde_json::to_vec(command)
             .expect("a command is plain data")
             .into();
@@ -208,7 +207,7 @@ impl Cluster {
         &self,
         payload: &Bytes,
         deadline: Instant,
-    ) -> Result<Outcome, ProposeFailure> {
+    ) -> Result<MetadataOutcome, ProposeFailure> {
         let leader = self.controller().ok_or(ProposeFailure::NotStored)?;
         if leader == self.spec.node {
             // A client may set a timeout of 0, and still expects the change.
@@ -226,7 +225,7 @@ impl Cluster {
     }
 
     /// Proposes an encoded command on this node, which must lead the metadata group.
-    pub async fn propose_here(&self, payload: Bytes) -> Result<Outcome, ProposeFailure> {
+    pub async fn propose_here(&self, payload: Bytes) -> Result<MetadataOutcome, ProposeFailure> {
         let group = self.groups.get(GroupId::METADATA);
         let group = group.ok_or(ProposeFailure::NotStored)?;
         let status = group.status();
@@ -360,14 +359,14 @@ pub fn no_answer(code: ResponseError) -> ApiError {
     ApiError::new(code, message)
 }
 
-fn check_created(topic: &TopicImage, outcome: &Outcome) -> Result<(), ApiError> {
+fn check_created(topic: &TopicImage, outcome: &MetadataOutcome) -> Result<(), ApiError> {
     match outcome {
-        Outcome::Done => Ok(()),
-        Outcome::TopicExists => {
+        MetadataOutcome::Done => Ok(()),
+        MetadataOutcome::TopicExists => {
             let message = format!("topic {:?} already exists", topic.name);
             Err(ApiError::new(ResponseError::TopicAlreadyExists, message))
         }
-        Outcome::TooManyPartitions { have, max } => {
+        MetadataOutcome::TooManyPartitions { have, max } => {
             Err(too_many_partitions(topic.partitions.len(), *have, *max))
         }
         _ => Err(unexpected()),

@@ -13,7 +13,8 @@ use tokio::sync::watch;
 
 use super::Cluster;
 use crate::model::{BootId, GroupId, NodeId, defaults};
-use crate::node::leadership::{Announcer, InitialiserReplacer, PeerTable};
+use crate::node::leadership::{Announcer, InitialiserReplacer};
+use crate::node::link::PeerTable;
 use crate::node::metadata::Command;
 
 /// Timeout of a metadata change. A later tick proposes a failed change again.

@@ -14,8 +14,8 @@ use super::Cluster;
 use super::space::hand_over_partitions;
 use super::topic_update::TopicUpdate;
 use crate::model::{GroupId, NodeId, defaults};
-use crate::node::leadership::{PeerTable, move_partition, next_candidate};
-use crate::node::link::PeerMethod;
+use crate::node::leadership::{move_partition, next_candidate};
+use crate::node::link::{PeerMethod, PeerTable};
 use crate::node::metadata::{DeletedTopic, PartitionImage, TopicImage};
 use crate::node::raft::ReplicaNodes;
 
@@ -118,7 +118,7 @@ impl Cluster {
         let mut unaware: BTreeSet<NodeId> = nodes.filter(|node| *node != self.spec.node).collect();
         let mut answers: FuturesUnordered<_> = unaware.iter().copied().map(ask).collect();
         let can_commit = |partition: &PartitionImage, unaware: &BTreeSet<NodeId>| {
-            let nodes = ReplicaNodes::of(partition);
+            let nodes = ReplicaNodes::from(partition);
             let count = nodes.all().filter(|node| unaware.contains(node)).count();
             count > nodes.members.len() / 2 || (nodes.are_changing && count > 0)
         };

@@ -33,9 +33,9 @@ use super::link::Links;
 use super::metadata::{MetadataImage, TopicImage};
 use super::partition::{NodeContext, Partition};
 use super::planted_bugs;
-use super::raft::{GroupEvents, RaftGroups, Voters};
+use super::raft::{GroupEvents, RaftGroups};
 use super::storage::Storage;
-use crate::model::{BootId, GroupId, NodeId, NodeSpec, TopicId};
+use crate::model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters};
 
 pub use alter_topics::NewPartitions;
 pub use changes::{CreateMode, too_many_partitions};

@@ -16,8 +16,8 @@ use tokio::sync::{oneshot, watch};
 use super::space::can_lead;
 use super::{ApiError, Cluster};
 use crate::model::{BootId, GroupId, NodeId};
-use crate::node::leadership::{LeaderInfo, Leaders, PeerTable, move_partition, next_candidate};
-use crate::node::link::{LinkError, PeerMethod};
+use crate::node::leadership::{LeaderInfo, Leaders, move_partition, next_candidate};
+use crate::node::link::{LinkError, PeerMethod, PeerTable};
 use crate::node::raft::RaftGroup;
 
 /// A node has to run for this long before it gets its partitions back, so that a node that fails

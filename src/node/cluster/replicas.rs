@@ -5,9 +5,9 @@ use std::io;
 use std::sync::Arc;
 
 use super::Cluster;
-use crate::model::{GroupId, NodeId, TopicId};
+use crate::model::{GroupId, MemberId, NodeId, TopicId};
 use crate::node::logging;
-use crate::node::metadata::{MemberId, MetadataImage, TopicImage};
+use crate::node::metadata::{MetadataImage, TopicImage};
 use crate::node::partition::{Partition, PartitionApplier};
 use crate::node::raft::{
     Applier, GroupDeps, GroupMembership, LogLoss, RaftGroup, RecoveryState, ReplicaNodes,
@@ -67,7 +67,7 @@ impl Cluster {
         for (group, replica) in wanted.iter().filter(|(_, replica)| !self.is_new(replica)) {
             let (topic, index) = (&replica.topic, &group.partition);
             if let Some(partition) = running.get(group) {
-                let nodes = ReplicaNodes::of(&topic.partitions[*index as usize]);
+                let nodes = ReplicaNodes::from(&topic.partitions[*index as usize]);
                 partition.raft().set_nodes(nodes);
                 self.initialise(partition.raft(), topic, *index);
                 // Check a recovering replica again later: if its group turns out to be new, this
@@ -201,7 +201,7 @@ impl Cluster {
         let partition = &topic.partitions[index as usize];
         let members = GroupMembership {
             me: partition.member(self.spec.node),
-            nodes: ReplicaNodes::of(partition),
+            nodes: ReplicaNodes::from(partition),
             log_loss: if self.may_have_hosted(topic, index) {
                 LogLoss::Possible
             } else {

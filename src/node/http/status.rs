@@ -6,7 +6,7 @@ use crate::model::{
     ReplicaRole, StuckReplica,
 };
 use crate::node::cluster::{Cluster, Readiness};
-use crate::node::leadership::PeerState;
+use crate::node::link::PeerState;
 use crate::node::partition::{Partition, ServingRole};
 use crate::node::raft::RecoveryState;
 use crate::node::retry;
@@ -34,7 +34,7 @@ impl StatusSources {
             links: links(cluster),
             partitions,
             stuck: stuck(cluster),
-            retries: retry::lasting(spec.node, &cluster.image()),
+            retries: retry::lasting(spec.node, |group| cluster.image().name_of(group)),
             losses: losses(cluster),
         }
     }

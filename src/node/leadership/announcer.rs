@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{GossipSender, LeaderInfo, PeerTable};
+use super::{GossipSender, LeaderInfo};
 use crate::model::NodeId;
+use crate::node::link::PeerTable;
 use crate::node::raft::RaftGroup;
 
 pub struct Announcer {

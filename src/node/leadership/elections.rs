@@ -18,10 +18,11 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
 
+use super::GossipSender;
 use super::campaign::{Campaign, LastLeader, VoterView};
 use super::gossip::{GossipMessage, LogEnds};
-use super::{GossipSender, PeerTable};
 use crate::model::{GroupId, NodeId};
+use crate::node::link::PeerTable;
 use crate::node::raft::{FIRST_COMMIT_TIMEOUT, RaftGroup, RaftGroups};
 
 /// Limit for the groups in which this node campaigns at the same time, in addition to the metadata

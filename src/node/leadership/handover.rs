@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::{LeaderTable, Leaders, PeerTable};
+use super::{LeaderTable, Leaders};
 use crate::model::{NodeId, defaults};
-use crate::node::link::Links;
+use crate::node::link::{Links, PeerTable};
 use crate::node::raft::{RaftGroup, RaftGroups};
 
 /// How many entries a follower may be behind when leadership is transferred to it.

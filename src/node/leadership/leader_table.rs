@@ -9,8 +9,8 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::PeerTable;
 use crate::model::{BootId, GroupId, NodeId};
+use crate::node::link::PeerTable;
 
 /// A leader's announcement for one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +114,7 @@ impl LeaderTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::leadership::PeerState;
+    use crate::node::link::PeerState;
 
     fn info(leader: u64, term: u64) -> LeaderInfo {
         LeaderInfo {

@@ -15,7 +15,6 @@
 
 mod announcer;
 mod campaign;
-mod detector;
 mod elections;
 mod gossip;
 mod handover;
@@ -23,7 +22,7 @@ mod initialiser_replacer;
 mod leader_table;
 
 pub use announcer::Announcer;
-pub use detector::{Detector, PeerEvent, PeerState, PeerTable, TimerEffects};
+
 pub use elections::{ElectionTriggers, run_elections};
 pub use gossip::{GossipReceiver, GossipSender, LogEnds};
 pub use handover::{hand_over, move_partition, move_partitions, next_candidate};

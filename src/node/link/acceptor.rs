@@ -18,6 +18,7 @@ use tonic::codegen::Service as _;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::detector::PeerEvent;
 use super::generated::Batch;
 use super::generated::peer_server::{Peer, PeerServer};
 use super::hello::{self, HelloError, PeerHello};
@@ -25,7 +26,6 @@ use super::send_queue::{FrameBatchStream, SendQueue};
 use super::session::Session;
 use super::state::{SharedLinks, TaskSpawner};
 use super::{Channel, PeerHandler, frame, pings, tuning};
-use crate::node::leadership::PeerEvent;
 use crate::ports;
 
 pub async fn accept(state: Arc<SharedLinks>, handler: Arc<dyn PeerHandler>, listener: TcpListener) {

@@ -20,7 +20,9 @@ use tonic::body::Body;
 use tonic::codegen::http::uri::Uri;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::generated::{Batch, peer_client::PeerClient};
+use super::detector::PeerEvent;
+use super::generated::Batch;
+use super::generated::peer_client::PeerClient;
 use super::hello::PeerHello;
 use super::peer_link::PeerLink;
 use super::rpc::RpcStream;
@@ -28,7 +30,6 @@ use super::send_queue::{FrameBatchStream, SendQueue};
 use super::state::SharedLinks;
 use super::{Channel, frame, pings, tuning};
 use crate::model::NodeId;
-use crate::node::leadership::PeerEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 enum DialError {

@@ -7,6 +7,7 @@
 //! address. This module has no knowledge of Raft.
 
 mod acceptor;
+mod detector;
 mod dialler;
 mod frame;
 mod hello;
@@ -28,11 +29,11 @@ use tokio_util::sync::DropGuard;
 
 use self::peer_link::PeerLink;
 use self::state::SharedLinks;
-use super::leadership::{PeerState, PeerTable};
 use crate::model::{BootId, GroupId, NodeId, NodeSpec};
 use crate::ports::{self, Family};
 
 pub use self::generated::{Channel, PeerMethod};
+pub use detector::{PeerState, PeerTable};
 
 /// The code that tonic generates from `proto/peer.proto`.
 #[expect(

@@ -26,12 +26,12 @@ use tokio::time::timeout;
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
 
+use super::detector::PeerEvent;
 use super::dialler::Backoff;
 use super::generated::Ping;
 use super::state::SharedLinks;
 use super::{Channel, tuning};
 use crate::model::{BootId, NodeId};
-use crate::node::leadership::PeerEvent;
 
 /// Starts the thread of the ping connections. It ends when `cancel` is cancelled.
 pub fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {

@@ -16,12 +16,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::detector::{Detector, PeerEvent, PeerTable, TimerEffects};
 use super::generated::Ping;
 use super::hello::{HelloError, LocalIdentity};
 use super::peer_link::PeerLink;
 use super::{pings, tuning};
 use crate::model::{BootId, NodeId, NodeSpec, defaults};
-use crate::node::leadership::{Detector, PeerEvent, PeerTable, TimerEffects};
 
 pub struct SharedLinks {
     pub identity: LocalIdentity,

@@ -7,8 +7,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::command::{Command, Outcome};
+use super::command::Command;
 use super::image::MetadataImage;
+use crate::model::MetadataOutcome;
 use crate::node::planted_bugs;
 use crate::node::raft::{Applier, ApplyResult};
 use crate::node::storage::LogPosition;
@@ -26,8 +27,8 @@ impl MetadataApplier {
     fn publish(
         &self,
         at: LogPosition,
-        change: impl FnOnce(&mut MetadataImage) -> Outcome,
-    ) -> Outcome {
+        change: impl FnOnce(&mut MetadataImage) -> MetadataOutcome,
+    ) -> MetadataOutcome {
         let mut image = MetadataImage::clone(&self.image.borrow());
         let outcome = change(&mut image);
         image.applied = at.index;
@@ -43,19 +44,21 @@ impl MetadataApplier {
 
 impl Applier for MetadataApplier {
     fn on_leader_noop(&mut self, at: LogPosition) {
-        self.publish(at, |_| Outcome::Done);
+        self.publish(at, |_| MetadataOutcome::Done);
         self.noop_term.send_replace(at.term);
     }
 
     fn data(&mut self, at: LogPosition, data: &Bytes) -> ApplyResult {
         let outcome = match serde_json::from_slice::<Command>(data) {
-            Ok(command) if planted_bugs::forgets(&command, at.index) => {
-                self.publish(at, |_| Outcome::Done)
+            Ok(Command::CreateTopic { topic, .. })
+                if planted_bugs::forgets_topic(at.index) && !topic.is_internal() =>
+            {
+                self.publish(at, |_| MetadataOutcome::Done)
             }
             Ok(command) => self.publish(at, |image| command.apply(image, at.index)),
             Err(error) => {
                 tracing::error!(index = at.index, %error, "cannot decode a metadata entry");
-                self.publish(at, |_| Outcome::Unreadable)
+                self.publish(at, |_| MetadataOutcome::Unreadable)
             }
         };
         ApplyResult::Metadata(outcome)

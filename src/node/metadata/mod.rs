@@ -10,7 +10,7 @@ mod image;
 mod reassignment;
 
 pub use applier::MetadataApplier;
-pub use command::{Command, Outcome, PRODUCER_ID_BLOCK};
+pub use command::{Command, PRODUCER_ID_BLOCK};
 pub use config_change::{ConfigChange, ConfigOperation, ListChange};
 pub use image::{ALL_BROKERS, DeletedTopic, MetadataImage, PartitionImage, RecordLoss, TopicImage};
-pub use reassignment::{Assignment, MemberId, Reassignment};
+pub use reassignment::{Assignment, Reassignment};

@@ -4,46 +4,13 @@
 //! happens to the target in between. So a replica that is still a member of the Raft group keeps its log.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::PartitionImage;
-use crate::model::{Bug, NodeId};
+use crate::model::{Bug, MemberId, NodeId};
 use crate::node::planted_bugs::planted;
-
-/// The low bits of a [`MemberId`] that hold the node's id.
-const NODE_BITS: u32 = 16;
-
-/// The id of a replica in its Raft group. A node that gets a replica again is a new member, so no
-/// earlier membership entry names it, and no earlier vote or acknowledgement counts for it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct MemberId(pub u64);
-
-impl MemberId {
-    /// `joined_at` is the index in the metadata log at which the node got the replica, or 0 if it has
-    /// had the replica from the start.
-    pub fn new(node: NodeId, joined_at: u64) -> Self {
-        Self(joined_at << NODE_BITS | node.0)
-    }
-
-    pub fn node(self) -> NodeId {
-        NodeId(self.0 & ((1 << NODE_BITS) - 1))
-    }
-
-    pub fn joined_at(self) -> u64 {
-        self.0 >> NODE_BITS
-    }
-}
-
-impl fmt::Display for MemberId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.joined_at() {
-            0 => write!(f, "{}", self.node()),
-            index => write!(f, "{} (since metadata index {index})", self.node()),
-        }
-    }
-}
+use crate::node::raft::ReplicaNodes;
 
 /// The nodes that store a partition while no replica moves.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -195,6 +162,24 @@ impl PartitionImage {
 fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
     let left = nodes.iter().filter(|node| !others.contains(node));
     left.copied().collect()
+}
+
+impl From<&PartitionImage> for ReplicaNodes {
+    fn from(partition: &PartitionImage) -> Self {
+        Self {
+            replicas: partition.replicas.clone(),
+            members: partition
+                .nodes()
+                .map(|node| partition.member(node))
+                .collect(),
+            replication_factor: partition
+                .original()
+                .replicas
+                .len()
+                .min(partition.target().replicas.len()),
+            are_changing: partition.reassignment.is_active(),
+        }
+    }
 }
 
 #[cfg(test)]

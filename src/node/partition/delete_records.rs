@@ -14,7 +14,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 
 use super::{Offsets, Partition};
-use crate::node::leadership::PeerTable;
+use crate::node::link::PeerTable;
 use crate::node::raft::WriteError;
 use crate::node::storage::encode_log_start;
 

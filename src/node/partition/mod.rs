@@ -340,7 +340,7 @@ impl Partition {
         if from < offsets.log_start {
             return Err(ResponseError::OffsetOutOfRange);
         }
-        let end = planted_bugs::readable(&offsets);
+        let end = planted_bugs::readable(offsets.high_watermark, offsets.log_end);
         if from > end {
             return Err(self.beyond(from, offsets).await);
         }

@@ -12,12 +12,12 @@ use super::compaction::{Compaction, CompactionThread};
 use super::proposer::{AppendPermission, Proposer};
 use crate::model::configs::TopicConfigs;
 use crate::model::{Bug, NodeId, Settings};
-use crate::node::leadership::{Announcer, GossipSender, LeaderTable, PeerTable};
+use crate::node::leadership::{Announcer, GossipSender, LeaderTable};
+use crate::node::link::PeerTable;
 use crate::node::metadata::{MetadataImage, TopicImage};
-use crate::node::now_ms;
-use crate::node::planted_bugs;
 use crate::node::raft::RaftGroup;
 use crate::node::storage::{RetentionLimits, encode_clock, encode_log_start};
+use crate::node::{now_ms, planted_bugs};
 
 /// Number of ticks (seconds) between two purges of entries that were compacted or deleted.
 const PURGE_TICKS: u64 = 5;

@@ -9,10 +9,11 @@ use tokio_util::task::TaskTracker;
 
 use super::proposer::{AppendPermission, ProposerEvent};
 use super::*;
-use crate::model::{BootId, ClusterId, GroupId, NodePorts, NodeSpec, Settings, SyncMode, TopicId};
+use crate::model::{
+    BootId, ClusterId, GroupId, MemberId, NodePorts, NodeSpec, Settings, SyncMode, TopicId,
+};
 use crate::node::leadership::GossipSender;
 use crate::node::link::{Links, PeerHandler, PeerMethod};
-use crate::node::metadata::MemberId;
 use crate::node::raft::{
     GroupDeps, GroupEvents, GroupMembership, LogLoss, MembershipChange, ReplicaNodes,
 };

@@ -7,7 +7,7 @@
 //! Some bugs affect only a part of the events, for example every third Fetch response. A counter
 //! for the whole node selects these events, not a random number.
 
-mod records;
+pub mod records;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,8 +16,6 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
 
-use super::metadata::Command;
-use super::partition::{Appended, Offsets, ServingRole};
 use crate::model::{Bug, GroupId, NodeId, NodeSpec};
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -28,7 +26,6 @@ pub use disabled::{plant, planted};
 use enabled::has_quota;
 #[cfg(feature = "planted-bugs")]
 pub use enabled::{plant, planted};
-pub use records::{false_error, fetched, produced, second_copy, stored};
 
 #[cfg(not(feature = "planted-bugs"))]
 mod disabled {
@@ -75,15 +72,15 @@ mod enabled {
     }
 }
 
-struct TriggerCounter(AtomicU64);
+pub struct TriggerCounter(AtomicU64);
 
 impl TriggerCounter {
-    const fn new() -> Self {
+    pub const fn new() -> Self {
         Self(AtomicU64::new(0))
     }
 
     /// Counts one event. Returns true for every `nth` event.
-    fn is_nth(&self, nth: u64) -> bool {
+    pub fn is_nth(&self, nth: u64) -> bool {
         self.crosses(1, nth)
     }
 
@@ -166,23 +163,12 @@ pub fn is_late(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
 
-fn is_newly_elected(group: GroupId, term: u64) -> bool {
+pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     const LATE: Duration = Duration::from_secs(2);
     static ELECTED: Mutex<BTreeMap<(GroupId, u64), Instant>> = Mutex::new(BTreeMap::new());
     let mut elected = ELECTED.lock().unwrap_or_else(PoisonError::into_inner);
     let since = elected.entry((group, term)).or_insert_with(Instant::now);
     term > 1 && since.elapsed() < LATE
-}
-
-/// Bugs `consumers-starve` and `passive-followers`: whether a fetch that waits for `min_bytes`
-/// gets no records. The final reads of a scenario wait for one byte.
-pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
-    match serving {
-        ServingRole::Leader { epoch } => {
-            planted(Bug::ConsumersStarve) && min_bytes > 1 && epoch >= 2
-        }
-        ServingRole::Follower { .. } => planted(Bug::PassiveFollowers),
-    }
 }
 
 /// Bug `waiting-fetch-keeps-memory`: whether a fetch reserves memory while it waits for records. The bug ends
@@ -226,7 +212,7 @@ pub fn withholds_producer_ids() -> bool {
 }
 
 /// With the bug `unknown-id-after-restart`, leaders reject the producer ids from this one on.
-const FIRST_UNKNOWN_ID: i64 = 1 << 60;
+pub const FIRST_UNKNOWN_ID: i64 = 1 << 60;
 
 /// Bugs `id-repeats-after-restart` and `unknown-id-after-restart`: the id that a new producer gets.
 pub fn producer_id(allocated: i64) -> i64 {
@@ -283,15 +269,6 @@ pub fn reported_port(port: i32, named_topics: usize) -> i32 {
     port + i32::from(after_restart || planted(Bug::WrongPortByName) && named_topics > 0)
 }
 
-/// Bug `out-of-range-once`: whether a fetch of up to `max_bytes` is rejected.
-pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
-    static HAS_REJECTED: AtomicBool = AtomicBool::new(false);
-    planted(Bug::OutOfRangeOnce)
-        && matches!(serving, ServingRole::Follower { .. })
-        && max_bytes > 1
-        && !HAS_REJECTED.swap(true, Ordering::Relaxed)
-}
-
 /// Bug `coordinator-stays-dead`: whether the group coordinators reject all requests.
 pub fn is_coordinator_dead() -> bool {
     planted(Bug::CoordinatorStaysDead) && is_restarted()
@@ -320,23 +297,23 @@ pub fn kept_bytes(limit: i64) -> i64 {
 }
 
 /// Bug `fetch-past-high-watermark`: the offset up to which consumers may read.
-pub fn readable(offsets: &Offsets) -> i64 {
+pub fn readable(high_watermark: i64, log_end: i64) -> i64 {
     if planted(Bug::FetchPastHighWatermark) {
-        offsets.log_end
+        log_end
     } else {
-        offsets.high_watermark
+        high_watermark
     }
 }
 
 /// Bugs `index-ahead-of-log` and `index-behind`: the offset up to which records are indexed.
-pub fn searchable(offsets: &Offsets) -> i64 {
+pub fn searchable(last_stable: i64, log_end: i64) -> i64 {
     const MISSING: i64 = 10;
     if planted(Bug::IndexAheadOfLog) {
-        offsets.log_end
+        log_end
     } else if planted(Bug::IndexBehind) {
-        (offsets.last_stable - MISSING).max(0)
+        (last_stable - MISSING).max(0)
     } else {
-        offsets.last_stable
+        last_stable
     }
 }
 
@@ -393,24 +370,13 @@ pub fn found_metadata(last: Option<u64>) {
     HISTORY.store(last.unwrap_or(0), Ordering::Relaxed);
 }
 
-fn is_restarted() -> bool {
+pub fn is_restarted() -> bool {
     HISTORY.load(Ordering::Relaxed) > 0
 }
 
-/// Bug `offset-off-by-one-after-restart`: the offsets in a produce response.
-pub fn acked(appended: Appended) -> Appended {
-    let off = planted(Bug::OffsetOffByOneAfterRestart) && is_restarted();
-    Appended {
-        base_offset: appended.base_offset + i64::from(off),
-        ..appended
-    }
-}
-
-/// Bug `topic-lost-on-restart`: whether the metadata command at `index` is skipped.
-pub fn forgets(command: &Command, index: u64) -> bool {
-    planted(Bug::TopicLostOnRestart)
-        && matches!(command, Command::CreateTopic { topic, .. } if !topic.is_internal())
-        && index <= HISTORY.load(Ordering::Relaxed)
+/// Bug `topic-lost-on-restart`: whether the creation of a topic at this metadata index is skipped.
+pub fn forgets_topic(index: u64) -> bool {
+    planted(Bug::TopicLostOnRestart) && index <= HISTORY.load(Ordering::Relaxed)
 }
 
 /// Bug `epoch-stays`: the leader epoch that is written into the batches of an entry.

@@ -1,16 +1,10 @@
 //! Planted bugs that change, misplace or drop records. The checksums stay valid.
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::ResponseError;
 
-use super::{FIRST_UNKNOWN_ID, TriggerCounter, is_newly_elected, is_restarted, planted};
-use crate::model::Bug;
-use crate::node::cluster::Cluster;
-use crate::node::partition::{Isolation, Partition, ServingRole};
-use crate::node::storage::{LogEntry, Payload};
+use super::TriggerCounter;
 use crate::protocol::records::{self, BatchBuilder, BatchHeader, Compression, HEADER_LEN};
 
 /// A bug changes one batch after every 100 records.
@@ -20,95 +14,6 @@ const LENGTH: std::ops::Range<usize> = 8..12;
 const EPOCH: std::ops::Range<usize> = 12..16;
 const PRODUCER: std::ops::Range<usize> = 43..57;
 const COUNT: std::ops::Range<usize> = 57..61;
-
-/// Bugs `last-record-dropped`, `value-corrupted` and `wrong-partition`: the batch that is appended
-/// for a produce request, and the partition that gets it.
-pub fn produced(
-    cluster: &Cluster,
-    requested: Arc<Partition>,
-    batch: Bytes,
-) -> (Arc<Partition>, Bytes) {
-    if planted(Bug::LastRecordDropped) && is_due(&batch) {
-        return (requested, without_last_record(&batch).unwrap_or(batch));
-    }
-    if planted(Bug::ValueCorrupted) && is_due(&batch) {
-        return (requested, with_wrong_value(&batch).unwrap_or(batch));
-    }
-    if planted(Bug::WrongPartition)
-        && let Some(other) = another_led(cluster, &requested)
-        && is_due(&batch)
-    {
-        return (other, without_producer(&batch));
-    }
-    (requested, batch)
-}
-
-/// Bug `replica-diverges`: the entry that a replica stores. Only followers store a changed entry.
-/// On the leader, the batches of a new entry have no leader epoch yet, so they stay unchanged.
-pub fn stored(entry: LogEntry) -> LogEntry {
-    if !planted(Bug::ReplicaDiverges) {
-        return entry;
-    }
-    let LogEntry { at, payload } = entry;
-    let payload = match payload {
-        Payload::Data(batches) => Payload::Data(diverged(batches)),
-        other => other,
-    };
-    LogEntry { at, payload }
-}
-
-/// Bugs `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`: the error that a leader
-/// returns instead of appending a batch.
-pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
-    if planted(Bug::UnknownIdAfterRestart)
-        && BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= FIRST_UNKNOWN_ID)
-    {
-        return Some(ResponseError::UnknownProducerId);
-    }
-    if !planted(Bug::AckAsDuplicate) && !planted(Bug::LateForIdempotent) {
-        return None;
-    }
-    match partition.serving() {
-        _ if !is_idempotent(batch) => None,
-        ServingRole::Leader { epoch: 2.. } if planted(Bug::AckAsDuplicate) => {
-            Some(ResponseError::DuplicateSequenceNumber)
-        }
-        ServingRole::Leader { epoch } if is_newly_elected(partition.group(), epoch as u64) => {
-            Some(ResponseError::NotLeaderOrFollower)
-        }
-        _ => None,
-    }
-}
-
-/// Bug `plain-batch-stored-twice`: a batch that is appended in addition.
-pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
-    let is_due = planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && is_due(batch);
-    is_due.then(|| batch.clone())
-}
-
-fn is_idempotent(batch: &[u8]) -> bool {
-    BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= 0)
-}
-
-/// Bugs `fetch-skips-a-batch`, `fetch-repeats-a-batch` and `torn-read`: the batches of a fetch
-/// response.
-pub fn fetched(batches: Bytes, isolation: Isolation) -> Bytes {
-    static ANSWERS: TriggerCounter = TriggerCounter::new();
-    let tears = planted(Bug::TornRead) && isolation == Isolation::ReadCommitted && !is_restarted();
-    if !planted(Bug::FetchSkipsABatch) && !planted(Bug::FetchRepeatsABatch) && !tears {
-        return batches;
-    }
-    let mut kept = records::split(batches.clone()).unwrap_or_default();
-    if kept.len() < 2 || !ANSWERS.is_nth(if tears { 10 } else { 3 }) {
-        return batches;
-    }
-    if planted(Bug::FetchRepeatsABatch) {
-        kept.push(kept[0].clone());
-    } else {
-        kept.remove(usize::from(!tears));
-    }
-    kept.concat().into()
-}
 
 /// Time since the newest record of a batch was created; `None` if `batch` is not a batch or its
 /// timestamp is in the future.
@@ -120,13 +25,15 @@ pub fn age(batch: &[u8]) -> Option<Duration> {
 
 /// Counts the records of `batch`. Returns true if the total reaches or passes a multiple of
 /// [`EACH`]: the planted bug then changes this batch.
-fn is_due(batch: &[u8]) -> bool {
+pub fn is_due(batch: &[u8]) -> bool {
     static RECORDS: TriggerCounter = TriggerCounter::new();
     let count = BatchHeader::parse(batch).map_or(0, |header| header.count);
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
 }
 
-fn diverged(batches: Bytes) -> Bytes {
+/// Bug `replica-diverges`: the batches that a replica stores. Only followers store changed ones,
+/// because on the leader the batches of a new entry have no leader epoch yet.
+pub fn diverged(batches: Bytes) -> Bytes {
     let split = records::split(batches.clone()).unwrap_or_default();
     let is_stamped = |batch: &Bytes| batch.get(EPOCH).is_some_and(|epoch| epoch != [0xff; 4]);
     if !split.first().is_some_and(is_stamped) {
@@ -141,7 +48,7 @@ fn diverged(batches: Bytes) -> Bytes {
 
 /// Flips a bit in the last value of a batch; `None` if that value is empty or the batch is
 /// compressed.
-fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
+pub fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
     let all = records::records(batch).ok()?;
     let value = all
         .last()?
@@ -157,7 +64,7 @@ fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
 
 /// Removes the last record; its offset and sequence number stay in use. `None` if the batch is
 /// compressed.
-fn without_last_record(batch: &Bytes) -> Option<Bytes> {
+pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     let header = BatchHeader::parse(batch).ok()?;
     if header.compression().ok()? != Compression::None {
         return None;
@@ -180,17 +87,8 @@ fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     records::records(&cut).ok().map(|_| cut)
 }
 
-/// Returns another partition that this node leads, if possible one of the same topic.
-fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition>> {
-    let led = cluster.hosted().into_iter().filter(|other| {
-        let leads = matches!(other.serving(), ServingRole::Leader { .. });
-        leads && other.group() != requested.group() && !other.topic().starts_with("__")
-    });
-    led.max_by_key(|other| other.topic() == requested.topic())
-}
-
 /// Removes the producer id and the sequence number, which are not valid in another partition.
-fn without_producer(batch: &Bytes) -> Bytes {
+pub fn without_producer(batch: &Bytes) -> Bytes {
     let mut free = BytesMut::from(&batch[..]);
     free[PRODUCER].fill(0xff);
     records::seal(&mut free);

@@ -7,8 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::group::RaftGroup;
-use crate::model::GroupId;
-use crate::node::metadata::MemberId;
+use crate::model::{GroupId, MemberId};
 
 type Groups = HashMap<GroupId, Arc<RaftGroup>>;
 

@@ -13,7 +13,6 @@ mod requests;
 mod state_machine;
 mod store;
 mod types;
-mod voters;
 
 pub use group::{
     AppliedEntry, FIRST_COMMIT_TIMEOUT, GroupDeps, GroupEvents, GroupMembership, LogLoss, Members,
@@ -22,4 +21,3 @@ pub use group::{
 pub use groups::RaftGroups;
 pub use requests::handle_request;
 pub use state_machine::{Applier, ApplyResult, is_only_voter};
-pub use voters::Voters;

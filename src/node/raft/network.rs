@@ -21,9 +21,8 @@ use tokio::sync::watch;
 
 use super::codec;
 use super::types::{LogId, RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
-use crate::model::{GroupId, NodeId};
+use crate::model::{GroupId, MemberId, NodeId};
 use crate::node::link::{Channel, LinkError, Links, PeerMethod};
-use crate::node::metadata::MemberId;
 use crate::node::storage::GroupLog;
 
 /// Limit for the unanswered append requests of one group to one follower.

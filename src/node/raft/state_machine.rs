@@ -8,18 +8,14 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::{Stream, TryStreamExt};
-
-use openraft::storage::EntryResponder;
-use openraft::storage::RaftStateMachine;
+use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{malformed, put_bytes, take_bytes};
 use super::store::synced;
 use super::types::{self, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::model::NodeId;
-use crate::node::metadata::MemberId;
-use crate::node::metadata::Outcome;
+use crate::model::{MemberId, MetadataOutcome, NodeId};
 use crate::node::planted_bugs;
 use crate::node::storage::{GroupLog, LogPosition, SavedVote, StoredMembers};
 
@@ -30,7 +26,7 @@ pub enum ApplyResult {
     Nothing,
     /// The offset of the entry's first record.
     BaseOffset(i64),
-    Metadata(Outcome),
+    Metadata(MetadataOutcome),
 }
 
 /// Applies committed entries to a group's state. Calls come in log order.

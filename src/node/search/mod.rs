@@ -274,7 +274,13 @@ impl Search {
 /// The offset up to which a partition can be searched; `None` if this node does not lead it.
 fn committed(partition: &Partition) -> Option<i64> {
     match partition.serving() {
-        ServingRole::Leader { .. } => Some(planted_bugs::searchable(&partition.offsets())),
+        ServingRole::Leader { .. } => {
+            let offsets = partition.offsets();
+            Some(planted_bugs::searchable(
+                offsets.last_stable,
+                offsets.log_end,
+            ))
+        }
         ServingRole::Follower { .. } => None,
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::scenarios::report::Conclusion;
+use crate::scenarios::checker::Conclusion;
 use crate::supervisor::traffic::{Client, Traffic};
 
 /// A finding lists this many examples.

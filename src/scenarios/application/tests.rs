@@ -5,7 +5,8 @@ use super::report::FindingKind::*;
 use super::topics::{PartitionLog, StoredBatch};
 use super::*;
 use crate::protocol::records::Record;
-use crate::scenarios::report::{Conclusion, application_html};
+use crate::scenarios::checker::Conclusion;
+use crate::scenarios::report::application_html;
 use crate::supervisor::traffic::*;
 
 /// One client in one group. Each event takes a second.

@@ -11,6 +11,7 @@
 //! history has the scenario's minimum evidence. A single violation makes it "failed". Everything
 //! else is "unknown".
 
+mod conclusion;
 mod expected_loss;
 mod facts;
 mod findings;
@@ -25,6 +26,7 @@ use super::history::History;
 use facts::{HistoryIndex, PresenceOnReplicas};
 use findings::ViolationLog;
 
+pub use conclusion::Conclusion;
 pub use findings::{
     CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Verdict, Violation,
 };

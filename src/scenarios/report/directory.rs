@@ -15,9 +15,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::model::{Conclusion, Report, RunReport};
+use super::model::{Report, RunReport};
 use super::{full, html, junit};
 use crate::model::NodeId;
+use crate::scenarios::checker::Conclusion;
 
 /// The logs and data directories of the nodes in a run. Paths that do not exist are skipped.
 #[derive(Debug, Clone, Default)]

@@ -7,7 +7,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::model::{Conclusion, Report, RunReport, ScenarioReport, SkippedScenario};
+use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
+use crate::scenarios::checker::Conclusion;
 use crate::scenarios::history::{Fault, Micros, millis};
 use crate::scenarios::metrics::{ExceptedTime, Interval, Metric, Unit};
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
-use super::model::{Conclusion, Report, RunReport, ScenarioReport};
-use crate::scenarios::checker::{InvariantReport, InvariantResult, Violation};
+use super::model::{Report, RunReport, ScenarioReport};
+use crate::scenarios::checker::{Conclusion, InvariantReport, InvariantResult, Violation};
 use crate::scenarios::metrics::Metric;
 
 pub fn junit(report: &Report) -> String {

@@ -21,7 +21,7 @@ pub use directory::{NodeFiles, create_history, keep, write};
 pub use html::{application_html, html};
 pub use json::{data, full};
 pub use junit::junit;
-pub use model::{Conclusion, Report, RunReport, ScenarioReport, SkippedScenario};
+pub use model::{Report, RunReport, ScenarioReport, SkippedScenario};
 pub use summary::{Line, Span, SpanStyle, summary};
 #[cfg(test)]
 pub use tests::samples;

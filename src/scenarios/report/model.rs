@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::timeline_data::TimelineData;
-use crate::scenarios::checker::{CheckReport, Counts, Verdict, Violation};
-use crate::scenarios::history::{EndReason, Fault, Header, History};
+use crate::scenarios::checker::{CheckReport, Conclusion, Counts, Violation};
+use crate::scenarios::history::{Fault, Header, History};
 use crate::scenarios::metrics::{Distribution, ExceptedTime, Metric, Metrics, exceptions};
 
 #[derive(Debug, Clone)]
@@ -176,60 +176,5 @@ impl Report {
     pub fn number_of(&self, conclusion: Conclusion) -> usize {
         let all = self.scenarios.iter();
         all.filter(|one| one.conclusion() == conclusion).count()
-    }
-}
-
-/// The checker's verdict, or that the run was interrupted. If the runs of a scenario have different
-/// conclusions, the scenario gets the one that is last in this enum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Conclusion {
-    /// All invariants held, and the evidence was sufficient.
-    Pass,
-    /// No invariant was violated, but there was too little evidence for a pass.
-    Unknown,
-    /// The run was interrupted, and no invariant had been violated until then.
-    Interrupted,
-    /// Faults lost acked records, as the engine's settings allow.
-    ExpectedLoss,
-    /// An invariant was violated.
-    Fail,
-}
-
-impl Conclusion {
-    pub fn of(history: &History, verdict: Verdict) -> Self {
-        let interrupted = history
-            .end
-            .is_some_and(|end| end.how == EndReason::Interrupted);
-        match verdict {
-            Verdict::Failed => Self::Fail,
-            Verdict::ExpectedLoss => Self::ExpectedLoss,
-            Verdict::Passed | Verdict::Unknown if interrupted => Self::Interrupted,
-            Verdict::Passed => Self::Pass,
-            Verdict::Unknown => Self::Unknown,
-        }
-    }
-
-    /// The name in JSON and JUnit.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Pass => "pass",
-            Self::Fail => "fail",
-            Self::ExpectedLoss => "expected-loss",
-            Self::Unknown => "unknown",
-            Self::Interrupted => "interrupted",
-        }
-    }
-
-    pub fn word(self) -> String {
-        self.name().to_uppercase().replace('-', " ")
-    }
-
-    pub fn sign(self) -> &'static str {
-        match self {
-            Self::Pass => "✅",
-            Self::Fail => "❌",
-            Self::Unknown | Self::ExpectedLoss => "⚠️",
-            Self::Interrupted => "⏹️",
-        }
     }
 }

@@ -3,10 +3,11 @@
 //!
 //! Every result is shown as a word and a symbol, so that it can be read without colours.
 
-use super::model::{Conclusion, Report, RunReport, ScenarioReport, SkippedScenario};
+use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
 use super::text::{distribution, one_line, seconds, several, title, value};
 use crate::model::Invariant;
-use crate::scenarios::catalogue::Scenario;
+use crate::scenarios::catalog::Scenario;
+use crate::scenarios::checker::Conclusion;
 use crate::scenarios::metrics::{Metric, Unit};
 
 /// The meaning of a span, from which `cli` chooses a colour.

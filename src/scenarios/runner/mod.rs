@@ -28,15 +28,15 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::catalogue::Scenario;
-use super::checker::check_history;
+use super::catalog::Scenario;
+use super::checker::{Conclusion, check_history};
 use super::error::ScenarioError;
 use super::history::{
     EndReason, EnginePromises, Event, Expectation, Header, InapplicableInvariant, MinimumEvidence,
     RecordingError, ScenarioEnd, VERSION, millis,
 };
 use super::metrics::measure;
-use super::report::{self, Conclusion, NodeFiles, RunReport};
+use super::report::{self, NodeFiles, RunReport};
 use super::workload::{
     ATTEMPT_TIMEOUT, GroupKind, HistorySink, Leaders, Recorder, RunContext, SilentBrokers,
     check_responses,

@@ -3,47 +3,20 @@
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::node_entry::ProcessFault;
 use super::{Supervisor, SupervisorExit};
 use crate::model::NodeId;
-use crate::supervisor::clients::{fault::ClientFault, no_client_links};
-
-use crate::supervisor::control::NodeAction;
-use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
-use crate::supervisor::event::ClusterEvent;
-use crate::supervisor::network::{Fault, FaultError};
+use crate::supervisor::api::{
+    ClusterEvent, Command, ControlError, ControlErrorCode, NodeAction, NodeState, Problem,
+};
 use crate::supervisor::process::task::ProcessCommand;
-use crate::supervisor::status::NodeState;
+use crate::supervisor::relay::clients::no_client_links;
+use crate::supervisor::relay::peers::{Fault, FaultError};
 
 /// Pause before the next attempt to revert a fault that could not be reverted.
 const RETRY: Duration = Duration::from_millis(50);
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Command {
-    /// Apply an action to nodes. Clients cannot send this command. They send an `ActionRequest`
-    /// with a selector, which the supervisor resolves to nodes.
-    #[serde(skip)]
-    Act {
-        action: NodeAction,
-        nodes: Vec<NodeId>,
-        /// Time after which the action is reverted; `None` for never.
-        lasting: Option<Duration>,
-    },
-    /// Inject a network fault, which ends after the given time or with [`Self::Heal`].
-    Break(Fault, Option<Duration>),
-    /// The same between clients and nodes.
-    BreakClients(ClientFault, Option<Duration>),
-    /// End all network faults.
-    Heal,
-    /// Resume the paused nodes, and start those that are down.
-    StartAll,
-    /// Stop the cluster.
-    Down,
-}
 
 impl Supervisor {
     pub fn execute(&mut self, command: Command) -> Result<(), ControlError> {

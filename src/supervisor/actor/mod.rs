@@ -7,6 +7,7 @@
 //! it publishes the cluster's status in a `watch`, so that other tasks can wait for a change.
 
 mod actions;
+pub mod context;
 mod node_entry;
 mod nodes;
 mod readiness;
@@ -19,23 +20,19 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::clients::ClientRelays;
-use super::control::server::ControlContext;
-use super::engine::poll::PolledState;
-use super::error::ControlError;
-use super::event::{ClusterEvent, StartPhase};
-use super::network::Relays;
-use super::process::exit::ProcessExit;
+use self::context::ControlContext;
+use super::api::{
+    ClusterEvent, ClusterState, ClusterStatus, Command, CompletedPhase, ControlError, FaultView,
+    LaunchRequest, NodeView, StartPhase,
+};
+use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use super::process::spawn::Spawner;
-use super::process::task::NodeProcessId;
+use super::relay::clients::ClientRelays;
+use super::relay::peers::Relays;
 use super::startup::prepare::PreparedCluster;
-use super::startup::request::LaunchRequest;
 use super::state_dir::{ClaimedDir, DirectoryError};
-use super::status::{ClusterState, ClusterStatus, CompletedPhase, FaultView, NodeView};
-use crate::model::{ClientListener, ClusterSpec, NodeId, NodeReport};
+use crate::model::{ClientListener, ClusterSpec, NodeId};
 use crate::ports::PortLease;
-
-pub use actions::Command;
 use node_entry::NodeEntry;
 use readiness::ClusterStart;
 
@@ -61,27 +58,10 @@ pub enum Event {
     DirectoryRemoved,
 }
 
-#[derive(Debug)]
-pub enum NodeEvent {
-    Report(NodeReport),
-    /// The state of a node of another engine has changed.
-    Polled(PolledState),
-    /// The process printed a line on stdout that is not a node report.
-    InvalidLine,
-    /// The process has stopped after SIGSTOP, from whichever sender.
-    Paused,
-    /// A process that had stopped runs again.
-    Resumed,
-    /// A signal could not be sent, or a pause had no effect.
-    CommandFailed(String),
-    /// The number of brokers in the node's Metadata response.
-    Brokers(usize),
-    /// `/health/ready` has returned 200.
-    Healthy,
-    /// Why a Metadata request or a request for `/health/ready` failed.
-    ProbeFailed(String),
-    /// The process was reaped.
-    Exited(ProcessExit),
+impl From<ProcessEvent> for Event {
+    fn from(ProcessEvent(process, event): ProcessEvent) -> Self {
+        Self::Node(process, event)
+    }
 }
 
 /// Why the supervisor exits. If the cluster never became ready, this is always [`Self::Failed`].

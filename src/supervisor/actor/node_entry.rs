@@ -8,11 +8,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::model::{NodeId, NodePorts, ReplicaRole};
-use crate::supervisor::control::NodeAction;
-use crate::supervisor::process::exit::{LastErrors, ProcessExit};
-use crate::supervisor::process::task::{NodeProcessId, ProcessCommand};
+use crate::supervisor::api::{LastErrors, NodeAction, NodeState, NodeView, ProcessExit};
+use crate::supervisor::process::event::NodeProcessId;
+use crate::supervisor::process::task::ProcessCommand;
 use crate::supervisor::startup::conditions::ObservedState;
-use crate::supervisor::status::{NodeState, NodeView};
 
 /// An injected fault of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,19 +5,18 @@ use std::path::PathBuf;
 use tokio::sync::{mpsc, watch};
 
 use super::node_entry::ProcessFault;
-use super::{Event, NodeEvent, Supervisor};
+use super::{Event, Supervisor};
 use crate::model::{ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
 use crate::ports::BindError;
-use crate::supervisor::control::NodeAction;
-use crate::supervisor::control::probe;
+use crate::supervisor::api::{
+    ClusterEvent, ControlError, ControlErrorCode, NodeAction, NodeState, Problem, ProcessExit,
+};
 use crate::supervisor::engine::launch::NodeTemplates;
 use crate::supervisor::engine::poll::NodePoller;
-use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
-use crate::supervisor::event::ClusterEvent;
-use crate::supervisor::process::exit::ProcessExit;
+use crate::supervisor::probe;
+use crate::supervisor::process::event::NodeEvent;
 use crate::supervisor::process::task::{self, MAX_COMMANDS};
 use crate::supervisor::state_dir::DirectoryError;
-use crate::supervisor::status::NodeState;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {

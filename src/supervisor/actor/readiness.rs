@@ -10,13 +10,12 @@ use super::nodes::SpawnError;
 use super::{Supervisor, SupervisorExit};
 use crate::model::engine::LeaderSource;
 use crate::model::{NodeId, show_duration};
-use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
-use crate::supervisor::event::{ClusterEvent, StartPhase};
-use crate::supervisor::process::exit::ProcessExit;
+use crate::supervisor::api::{
+    ClusterEvent, CompletedPhase, ControlError, ControlErrorCode, LaunchRequest, Problem,
+    ProcessExit, StartPhase,
+};
 use crate::supervisor::startup::conditions::{Progress, StartConditions, StartKind};
-use crate::supervisor::startup::request::LaunchRequest;
 use crate::supervisor::state_dir::ClusterDir;
-use crate::supervisor::status::CompletedPhase;
 
 /// The start of the cluster, until READY is reported.
 #[derive(Debug)]

@@ -7,10 +7,9 @@ use super::node_entry::NodeEntry;
 use super::readiness::ClusterStart;
 use super::{Supervisor, SupervisorExit};
 use crate::model::NodeId;
-use crate::supervisor::clients::ClientRelays;
-use crate::supervisor::error::{ControlError, ControlErrorCode};
-use crate::supervisor::event::ClusterEvent;
+use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode};
 use crate::supervisor::process::task::ProcessCommand;
+use crate::supervisor::relay::clients::ClientRelays;
 
 impl Supervisor {
     /// Closes the stdin of all nodes at once. They flush and exit without transferring their

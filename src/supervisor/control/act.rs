@@ -1,30 +1,25 @@
 //! Executes `kill`, `stop`, `start`, `restart`, `pause` and `resume`: resolves the selector to
 //! nodes, applies the action, waits until it has taken effect, and measures how long that takes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::election::{ElectionGroup, ElectionMeasurement};
-use super::probe::{is_listening, metadata_within};
-use super::selector::SelectorContext;
-use super::server::ControlContext;
-use super::{ActionRequest, ActionResult, NodeAction};
 use crate::model::{NodeId, show_duration};
-use crate::supervisor::actor::Command;
-use crate::supervisor::error::{ControlError, ControlErrorCode, Problem};
-use crate::supervisor::status::{ClusterStatus, NodeState, NodeView};
+use crate::supervisor::actor::context::ControlContext;
+use crate::supervisor::api::{
+    ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode,
+    NodeAction, NodeState, NodeView, Problem, SelectorContext,
+};
+use crate::supervisor::probe::{detached_broker, metadata_within, wait_until_ports_close};
 
 /// Timeout until a process has started, or has exited after its grace period.
 const REAPED_WITHIN: Duration = Duration::from_secs(10);
-/// The children of an engine's command are killed after it, and need this long to close their ports.
-const CLOSED_WITHIN: Duration = Duration::from_secs(3);
 /// A broker that does not answer for this long counts as paused.
 const SILENT_FOR: Duration = Duration::from_millis(200);
-const CHECK_EVERY: Duration = Duration::from_millis(5);
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
 const PAUSED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -183,25 +178,6 @@ async fn apply_one(
     }
 }
 
-/// Proves that the brokers of another engine have ended with their commands. A broker in another
-/// process group, such as one in a container, does not get the signal. `exited` returns the nodes whose
-/// commands have exited, with their Kafka ports.
-pub async fn wait_until_ports_close(
-    cluster: &str,
-    exited: impl Fn() -> BTreeMap<NodeId, u16>,
-) -> Result<(), ControlError> {
-    let deadline = Instant::now() + CLOSED_WITHIN;
-    while let Some((node, port)) = exited().into_iter().find(|(_, port)| is_listening(*port)) {
-        if Instant::now() > deadline {
-            let message =
-                format!("the command of {node} has exited, but port {port} is still open");
-            return Err(detached_broker(cluster, message));
-        }
-        sleep(CHECK_EVERY).await;
-    }
-    Ok(())
-}
-
 /// Checks that the brokers of another engine were paused with their commands. If one of them answers,
 /// the commands are resumed.
 async fn verify_brokers_paused(
@@ -226,11 +202,6 @@ async fn verify_brokers_paused(
     context.command(resume).await?;
     let message = format!("the command of {node} was paused, but its broker still answers");
     Err(detached_broker(&status.cluster, message))
-}
-
-fn detached_broker(cluster: &str, message: String) -> ControlError {
-    ControlError::new(ControlErrorCode::Precondition, message)
-        .with_problem(cluster, Problem::DetachedBroker)
 }
 
 /// Waits until the nodes are ready. If less than a majority of the cluster is running, they cannot

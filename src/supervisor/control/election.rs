@@ -10,10 +10,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::selector::Selector;
-use super::{ActionRequest, NodeAction, probe};
 use crate::model::{NodeId, NodePorts};
-use crate::supervisor::status::{ClusterStatus, NodeView};
+use crate::supervisor::api::{ActionRequest, ClusterStatus, NodeAction, NodeView, Selector};
+use crate::supervisor::probe;
 
 /// How long to wait for a new leader after a paused leader has been resumed (`pause --for`). If the
 /// other nodes elected one during the pause, they report it within this time.

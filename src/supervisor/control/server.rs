@@ -15,42 +15,31 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::broadcast;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::selector::Selector;
-use super::{ActionRequest, NodeAction, Request, Response, act, probe};
+use super::act;
 use crate::model::defaults::CHECK_FILES_EVERY;
-use crate::model::{Engine, show_duration};
+use crate::model::show_duration;
 use crate::ports::ACCEPT_PAUSE;
-use crate::supervisor::actor::{Command, Event};
-use crate::supervisor::clients::{no_client_links, recorder::SharedRecorder};
-use crate::supervisor::error::{ControlError, ControlErrorCode};
-use crate::supervisor::event::ClusterEvent;
+use crate::supervisor::actor::context::ControlContext;
+use crate::supervisor::api::{
+    ActionRequest, ClusterName, ClusterState, ClusterStatus, Command, ControlError,
+    ControlErrorCode, NodeAction, NodeState, Request, Response, Selector,
+};
+use crate::supervisor::probe;
 use crate::supervisor::process::lines::Lines;
+use crate::supervisor::relay::clients::no_client_links;
+use crate::supervisor::relay::clients::recorder::SharedRecorder;
 use crate::supervisor::startup::error::StartError;
+use crate::supervisor::state_dir::ClusterDir;
 use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
-use crate::supervisor::state_dir::{ClusterDir, name::ClusterName};
-use crate::supervisor::status::{ClusterState, ClusterStatus, NodeState};
 
 /// Maximum number of connections. More clients wait in the backlog.
 const MAX_CONNECTIONS: usize = 64;
 /// A client that does not read a response within this time is disconnected.
 const WRITE_WITHIN: Duration = Duration::from_secs(5);
-
-/// What a connection needs to serve a request.
-#[derive(Debug, Clone)]
-pub struct ControlContext {
-    pub engine: Engine,
-    /// The program that a node starts with.
-    pub program: PathBuf,
-    pub election_delay: Duration,
-    pub traffic: Option<SharedRecorder>,
-    pub events: mpsc::Sender<Event>,
-    pub status: watch::Receiver<Arc<ClusterStatus>>,
-    pub cluster_events: broadcast::Sender<ClusterEvent>,
-}
 
 /// The bound socket of a cluster. Dropping it removes its file.
 #[derive(Debug)]
@@ -288,27 +277,6 @@ impl ControlContext {
         written.await.map_err(|_| Self::closed())?
     }
 
-    pub fn current(&self) -> ClusterStatus {
-        let mut status = ClusterStatus::clone(&self.status.borrow());
-        status.count_down(Instant::now());
-        status
-    }
-
-    /// Sends a command to the supervisor's event loop, and waits until it is handled.
-    pub async fn command(&self, command: Command) -> Result<(), ControlError> {
-        let (answer, answered) = oneshot::channel();
-        let event = Event::Command { command, answer };
-        let sent = self.events.send(event).await;
-        sent.map_err(|_| Self::closed())?;
-        answered.await.map_err(|_| Self::closed())?
-    }
-
-    /// The error of a command after the supervisor's event loop has ended.
-    pub fn closed() -> ControlError {
-        let message = "the supervisor is shutting down";
-        ControlError::new(ControlErrorCode::NotRunning, message)
-    }
-
     async fn wait_ready(&mut self, within: Duration) -> Result<ClusterStatus, ControlError> {
         // Waits for nodes that are starting, but not for nodes that are down.
         let formed = |status: &Arc<ClusterStatus>| {
@@ -345,8 +313,12 @@ fn not_ready(status: &ClusterStatus, within: Duration) -> ControlError {
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::{mpsc, watch};
+
     use super::*;
-    use crate::supervisor::startup::{prepare::take, request::LaunchRequest};
+    use crate::model::Engine;
+    use crate::supervisor::api::LaunchRequest;
+    use crate::supervisor::startup::prepare::take;
 
     fn picture(nodes: &[Value]) -> Arc<ClusterStatus> {
         let status = json!({

@@ -1,29 +1,17 @@
 //! Fills in the templates of an engine file for one node.
 
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use serde::{Deserialize, Serialize};
 
 use crate::model::engine::ExternalEngine;
 use crate::model::template::Template;
 use crate::model::{ClusterSpec, NodeId, Service, Settings};
-use crate::supervisor::network::relay_ip;
+use crate::supervisor::process::spawn::EngineCommand;
+use crate::supervisor::relay::peers::relay_ip;
 use crate::supervisor::state_dir::ClusterDir;
-
-/// The spec file of a node of another engine: what `chronik-dev exec-engine` runs.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct EngineCommand {
-    pub parent_pid: u32,
-    pub directory: PathBuf,
-    /// Runs before `command`. Empty if the storage needs no formatting.
-    pub format: Vec<String>,
-    pub command: Vec<String>,
-    pub env: BTreeMap<String, String>,
-}
 
 pub struct NodeTemplates<'a> {
     pub engine: &'a ExternalEngine,

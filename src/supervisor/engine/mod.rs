@@ -9,6 +9,3 @@
 
 pub mod launch;
 pub mod poll;
-mod profile;
-
-pub use profile::register_profiles;

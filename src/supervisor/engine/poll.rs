@@ -10,23 +10,12 @@ use crate::client::admin::{Admin, ClusterView};
 use crate::client::{CallError, http};
 use crate::model::engine::{ExternalEngine, LeaderSource};
 use crate::model::{NodeId, NodePorts};
-use crate::supervisor::actor::{Event, NodeEvent};
-use crate::supervisor::control::probe::loopback;
-use crate::supervisor::process::task::NodeProcessId;
+use crate::supervisor::probe::loopback;
+use crate::supervisor::process::event::{NodeEvent, NodeProcessId, PolledState, ProcessEvent};
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
 /// A JVM that has just started needs more than a second for its first answers.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PolledState {
-    /// The brokers in the node's Metadata; `None` without a response.
-    pub brokers: Option<Vec<NodeId>>,
-    /// The metadata leader and its term, which is 0 if the engine does not show it.
-    pub leader: Option<(NodeId, u64)>,
-    /// What the node waits for; `None` if it is ready.
-    pub not_ready: Option<String>,
-}
 
 pub struct NodePoller {
     pub engine: Arc<ExternalEngine>,
@@ -37,7 +26,7 @@ pub struct NodePoller {
 
 impl NodePoller {
     /// Sends an event for each change, until the task is aborted.
-    pub async fn run(self, events: mpsc::Sender<Event>) {
+    pub async fn run(self, events: mpsc::Sender<impl From<ProcessEvent>>) {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut broker, mut controller, mut last) = (None, None, None);
@@ -57,7 +46,7 @@ impl NodePoller {
                 // This fails only if the supervisor has ended.
                 drop(
                     events
-                        .send(Event::Node(self.process, NodeEvent::Polled(state)))
+                        .send(ProcessEvent(self.process, NodeEvent::Polled(state)).into())
                         .await,
                 );
             }

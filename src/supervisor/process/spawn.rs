@@ -9,6 +9,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "this module spawns")]
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -21,13 +22,13 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use super::exit::ProcessExit;
 use crate::model::unseal;
 use crate::platform;
-use crate::supervisor::engine::launch::EngineCommand;
+use crate::supervisor::api::ProcessExit;
 
 /// The options of jemalloc in nodes and supervisors: unused memory goes back to the system after one
 /// second. The default is ten seconds, in which a node that creates and deletes many topics grows by
@@ -306,4 +307,15 @@ pub fn assert_main_thread() {
         Some("main"),
         "nodes die with the thread that spawned them: only the main thread may spawn"
     );
+}
+
+/// The spec file of a node of another engine: what `chronik-dev exec-engine` runs.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct EngineCommand {
+    pub parent_pid: u32,
+    pub directory: PathBuf,
+    /// Runs before `command`. Empty if the storage needs no formatting.
+    pub format: Vec<String>,
+    pub command: Vec<String>,
+    pub env: BTreeMap<String, String>,
 }

@@ -12,11 +12,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
+use super::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use super::lines::Lines;
 use super::spawn::NodeProcess;
-use crate::model::NodeId;
 use crate::platform::ProcessInfo;
-use crate::supervisor::actor::{Event, NodeEvent};
 
 /// A command for the task of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,23 +38,15 @@ const CHECK_EVERY: Duration = Duration::from_millis(1);
 /// Pause between two checks whether another program has resumed a paused process.
 const CHECK_PAUSED_EVERY: Duration = Duration::from_millis(100);
 
-/// Identifies one process of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NodeProcessId {
-    pub node: NodeId,
-    /// Counts the node's processes, from 1.
-    pub number: u32,
-}
-
 /// Runs until the process is reaped.
 pub async fn run(
     process_id: NodeProcessId,
     mut process: NodeProcess,
     mut commands: mpsc::Receiver<ProcessCommand>,
-    events: mpsc::Sender<Event>,
+    events: mpsc::Sender<impl From<ProcessEvent>>,
 ) {
     // Sending fails only if the supervisor itself has ended.
-    let send = async |event| drop(events.send(Event::Node(process_id, event)).await);
+    let send = async |event| drop(events.send(ProcessEvent(process_id, event).into()).await);
     let mut lines = process.reports.take().map(Lines::new);
     let (mut is_paused, mut child_changes) = (false, signal(SignalKind::child()).ok());
     let exit = loop {

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{NodeId, NodeReport};
-use crate::supervisor::engine::poll::PolledState;
-use crate::supervisor::event::StartPhase;
+use crate::supervisor::api::{AwaitedNodes, StartPhase};
+use crate::supervisor::process::event::PolledState;
 
 /// What a node process has reported, and the results of probes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -95,35 +95,6 @@ impl ObservedState {
                 self.not_ready = Some(String::from("leaving"));
             }
             NodeReport::Fatal { error, hint } => self.fatal = Some((error, hint)),
-        }
-    }
-}
-
-/// Which nodes READY waits for.
-///
-/// The comments are the help texts of `up --wait`.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize, clap::ValueEnum,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum AwaitedNodes {
-    /// All nodes
-    All,
-    /// A majority
-    Quorum,
-    /// No nodes
-    ///
-    /// `up` prints STARTED as soon as the processes are spawned.
-    None,
-}
-
-impl AwaitedNodes {
-    /// How many of a cluster's nodes must be ready.
-    pub fn required(self, nodes: usize) -> usize {
-        match self {
-            Self::All => nodes,
-            Self::Quorum => nodes / 2 + 1,
-            Self::None => 0,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use crate::model::{ClusterId, NodePorts};
 use crate::ports::{BindError, LeaseError, LockError, PortTaken};
-use crate::supervisor::state_dir::name::ClusterName;
+use crate::supervisor::api::ClusterName;
 use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
 use crate::supervisor::state_dir::{DirectoryError, list};
 

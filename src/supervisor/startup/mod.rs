@@ -4,4 +4,3 @@
 pub mod conditions;
 pub mod error;
 pub mod prepare;
-pub mod request;

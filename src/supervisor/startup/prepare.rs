@@ -11,7 +11,6 @@ use std::path::Path;
 use tokio::time::{Instant, sleep};
 
 use super::error::{PortConflict, StartError};
-use super::request::{DataLocation, LaunchRequest, LinkMode};
 use crate::model::defaults::{
     FIRST_WAL_BYTES, LOW_DISK_SPACE, MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT,
     ORPHAN_RETRY_PAUSE, PORT_BASE, WAL_BYTES,
@@ -22,7 +21,7 @@ use crate::model::{
 use crate::ports::{
     self, AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, SearchPortUse,
 };
-use crate::supervisor::state_dir::name::ClusterName;
+use crate::supervisor::api::{ClusterName, DataLocation, LaunchRequest, LinkMode};
 use crate::supervisor::state_dir::user_dirs::UserDirs;
 use crate::supervisor::state_dir::{
     ClaimResult, ClaimedDir, ClusterDir, DirectoryError, claim, find, list, spec_in,

@@ -4,9 +4,9 @@ use std::io;
 use std::path::Path;
 
 use super::claim::{ClaimResult, ClaimedDir, take_existing};
-use super::name::ClusterName;
 use super::user_dirs::UserDirs;
 use super::{ClusterDir, DirectoryError, create_private, io_error, link, spec_in};
+use crate::supervisor::api::ClusterName;
 
 #[derive(Debug)]
 pub struct ClusterEntry {

@@ -13,16 +13,14 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use tokio::task::spawn_blocking;
 
-use super::link;
-use super::name::ClusterName;
 use super::user_dirs::UserDirs;
 use super::{
     CONTROL, ClusterDir, DirectoryError, FORMED, KEEP_LOGS, MARKER, NODE_LOG, SPEC, create_private,
-    io_error,
+    io_error, link,
 };
 use crate::model::defaults::CHECK_FILES_EVERY;
 use crate::model::{ClusterSpec, NodeId};
-use crate::supervisor::startup::request::DataLocation;
+use crate::supervisor::api::{ClusterName, DataLocation};
 
 pub enum ClaimResult {
     Taken(ClaimedDir),

@@ -15,7 +15,6 @@
 mod catalog;
 mod claim;
 mod link;
-pub mod name;
 #[cfg(test)]
 mod tests;
 pub mod user_dirs;

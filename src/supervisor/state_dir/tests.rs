@@ -1,11 +1,11 @@
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::claim::is_locked;
-use super::name::ClusterName;
 use super::user_dirs::UserDirs;
 use super::*;
 use crate::model::{ClusterId, NodePorts, PortPlan, Settings};
-use crate::supervisor::startup::request::DataLocation;
+use crate::supervisor::api::{ClusterName, DataLocation};
 
 fn user_dirs(root: &Path) -> UserDirs {
     UserDirs {

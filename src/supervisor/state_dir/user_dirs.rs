@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
 
-use super::name::ClusterName;
 use super::{create_private, open_log};
 use crate::platform::MAX_SOCKET_PATH;
 use crate::ports::{self, LockError, PortLocks};
+use crate::supervisor::api::ClusterName;
 
 /// The directories that contain all files of this user.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,6 +7,7 @@
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod api_versions;
+mod bugs;
 mod checks;
 mod confirmed_leaders;
 pub mod create_partitions;

@@ -21,9 +21,9 @@ use tokio::time::Instant;
 use super::changes::{no_answer, unexpected};
 use super::placement::extra_voter;
 use super::{ApiError, Cluster};
-use crate::model::{Bug, GroupId, NodeId};
+use crate::model::{Bug, GroupId, MemberId, MetadataOutcome, NodeId};
 use crate::node::leadership::{move_partition, next_candidate};
-use crate::node::metadata::{Assignment, Command, MemberId, Outcome, PartitionImage};
+use crate::node::metadata::{Assignment, Command, PartitionImage};
 use crate::node::planted_bugs::planted;
 use crate::node::raft::{Members, MembershipChange, RaftGroup};
 use crate::node::retry::Retry;
@@ -66,12 +66,12 @@ impl Cluster {
             }
         };
         match self.propose(&command, deadline).await.map_err(no_answer)? {
-            Outcome::Done => Ok(()),
-            Outcome::NoSuchTopic => {
+            MetadataOutcome::Done => Ok(()),
+            MetadataOutcome::NoSuchTopic => {
                 let code = ResponseError::UnknownTopicOrPartition;
                 Err(ApiError::new(code, "the topic was deleted"))
             }
-            Outcome::NoMove => {
+            MetadataOutcome::NoMove => {
                 let message = format!("no replica of partition {partition} is moving");
                 Err(ApiError::new(
                     ResponseError::NoReassignmentInProgress,

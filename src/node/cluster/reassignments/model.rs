@@ -6,8 +6,8 @@
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::*;
+use crate::model::Voters;
 use crate::node::metadata::{Reassignment, RecordLoss};
-use crate::node::raft::Voters;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const TARGETS: [&[NodeId]; 2] = [&[NodeId(1)], &NODES];

@@ -27,8 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Cluster;
 use crate::model::{BootId, GroupId, NodeId, defaults};
-use crate::node::leadership::PeerTable;
-use crate::node::link::PeerMethod;
+use crate::node::link::{PeerMethod, PeerTable};
 use crate::node::metadata::MetadataImage;
 use crate::node::raft::{RaftGroup, RecoveryState, ReplicaNodes};
 use crate::node::retry::Retry;
@@ -161,8 +160,8 @@ impl Recoverer {
             let (id, nodes) = (group.id(), group.nodes());
             let replica = self.combine(group, &nodes, &reports);
             let newest = image.as_ref().and_then(|image| image.partition(id));
-            let knows_members =
-                id.is_metadata() || newest.is_some_and(|newest| ReplicaNodes::of(newest) == *nodes);
+            let knows_members = id.is_metadata()
+                || newest.is_some_and(|newest| ReplicaNodes::from(newest) == *nodes);
             let result = match (
                 self.conclusion(group, &replica, accepts),
                 replica.term_to_force_voters(),

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeId;
-use crate::node::metadata::MemberId;
+use crate::model::{MemberId, NodeId};
 use crate::node::raft::{RaftGroup, RecoveryState};
 use crate::node::storage::LogPosition;
 

@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use super::PeerTable;
-use crate::model::{NodeId, defaults};
-
-use crate::node::raft::{FIRST_COMMIT_TIMEOUT, Voters};
+use crate::model::{NodeId, Voters, defaults};
+use crate::node::link::PeerTable;
+use crate::node::raft::FIRST_COMMIT_TIMEOUT;
 use crate::node::storage::LogPosition;
 
 /// How long a voter waits for the log positions of the other voters before it decides without them.

@@ -1,6 +1,6 @@
 use super::*;
 use crate::model::BootId;
-use crate::node::leadership::PeerState;
+use crate::node::link::PeerState;
 
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Assignment;
 use super::config_change::ConfigChange;
 use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage};
-use crate::model::{GroupId, NodeId, TopicId};
+use crate::model::{GroupId, MetadataOutcome, NodeId, TopicId};
 
 /// Number of producer ids that a node gets at a time.
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
@@ -91,42 +91,9 @@ pub enum Command {
     Noop,
 }
 
-/// The result of a [`Command`]. It is the same on every node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "outcome", rename_all = "snake_case")]
-pub enum Outcome {
-    Done,
-    TopicExists,
-    NoSuchTopic,
-    /// No replica of the partition is moving.
-    NoMove,
-    ConfigsAltered {
-        /// The command's index in the metadata log.
-        index: u64,
-    },
-    /// The topic has all requested partitions already.
-    PartitionsExist {
-        /// The topic's current number of partitions.
-        have: usize,
-    },
-    /// The cluster would exceed its partition limit.
-    TooManyPartitions {
-        /// The current number of partitions.
-        have: usize,
-        max: usize,
-    },
-    ProducerIds {
-        /// The first of [`PRODUCER_ID_BLOCK`] ids that now belong to the node that proposed the
-        /// command.
-        first: i64,
-    },
-    /// The entry could not be decoded, which is a bug. Every node skips it.
-    Unreadable,
-}
-
 impl Command {
     /// Applies the command to `image`. `at` is its index in the metadata log.
-    pub fn apply(self, image: &mut MetadataImage, at: u64) -> Outcome {
+    pub fn apply(self, image: &mut MetadataImage, at: u64) -> MetadataOutcome {
         match self {
             Self::CreateTopic {
                 mut topic,
@@ -193,12 +160,12 @@ impl Command {
             } => end_move(image, topic, partition, |moving| {
                 moving.target().replicas == replicas
             }),
-            Self::Noop => Outcome::Done,
+            Self::Noop => MetadataOutcome::Done,
         }
     }
 }
 
-fn record_loss(image: &mut MetadataImage, id: GroupId, offset: i64, at_ms: i64) -> Outcome {
+fn record_loss(image: &mut MetadataImage, id: GroupId, offset: i64, at_ms: i64) -> MetadataOutcome {
     let next_producer_id = image.next_producer_id;
     change_partition(image, id.topic, id.partition, |partition| {
         partition.loss = RecordLoss {
@@ -210,10 +177,10 @@ fn record_loss(image: &mut MetadataImage, id: GroupId, offset: i64, at_ms: i64) 
     })
 }
 
-fn allocate_producer_ids(image: &mut MetadataImage) -> Outcome {
+fn allocate_producer_ids(image: &mut MetadataImage) -> MetadataOutcome {
     let first = image.next_producer_id;
     image.next_producer_id += PRODUCER_ID_BLOCK;
-    Outcome::ProducerIds { first }
+    MetadataOutcome::ProducerIds { first }
 }
 
 fn alter_topic(
@@ -221,12 +188,12 @@ fn alter_topic(
     topic: TopicId,
     change: ConfigChange,
     at: u64,
-) -> Outcome {
+) -> MetadataOutcome {
     let Some(topic) = find(image, topic) else {
-        return Outcome::NoSuchTopic;
+        return MetadataOutcome::NoSuchTopic;
     };
     change.apply(&mut topic.configs);
-    Outcome::ConfigsAltered { index: at }
+    MetadataOutcome::ConfigsAltered { index: at }
 }
 
 fn alter_broker(
@@ -234,30 +201,30 @@ fn alter_broker(
     broker: NodeId,
     change: ConfigChange,
     at: u64,
-) -> Outcome {
+) -> MetadataOutcome {
     let configs = image.broker_configs.entry(broker).or_default();
     change.apply(configs);
     if configs.is_empty() {
         image.broker_configs.remove(&broker);
     }
-    Outcome::ConfigsAltered { index: at }
+    MetadataOutcome::ConfigsAltered { index: at }
 }
 
-fn create(image: &mut MetadataImage, topic: TopicImage, max: usize) -> Outcome {
+fn create(image: &mut MetadataImage, topic: TopicImage, max: usize) -> MetadataOutcome {
     if let Some(existing) = image.topic(&topic.name) {
         // The same creation was proposed twice, because the result of the first one was unknown.
         return if existing.id == topic.id {
-            Outcome::Done
+            MetadataOutcome::Done
         } else {
-            Outcome::TopicExists
+            MetadataOutcome::TopicExists
         };
     }
     let have = image.partition_count();
     if have + topic.partitions.len() > max {
-        return Outcome::TooManyPartitions { have, max };
+        return MetadataOutcome::TooManyPartitions { have, max };
     }
     image.topics.insert(topic.name.clone(), Arc::new(topic));
-    Outcome::Done
+    MetadataOutcome::Done
 }
 
 fn find(image: &mut MetadataImage, id: TopicId) -> Option<&mut TopicImage> {
@@ -270,44 +237,44 @@ fn create_partitions(
     id: TopicId,
     (first, partitions): (usize, &[PartitionImage]),
     max: usize,
-) -> Outcome {
+) -> MetadataOutcome {
     let have = image.partition_count();
     let Some(topic) = find(image, id) else {
-        return Outcome::NoSuchTopic;
+        return MetadataOutcome::NoSuchTopic;
     };
     let existing = topic.partitions.len();
     let known = existing.checked_sub(first);
     let missing = known.and_then(|known| partitions.get(known..));
     let missing = missing.unwrap_or_default();
     if missing.is_empty() {
-        return Outcome::PartitionsExist { have: existing };
+        return MetadataOutcome::PartitionsExist { have: existing };
     }
     if have + missing.len() > max {
-        return Outcome::TooManyPartitions { have, max };
+        return MetadataOutcome::TooManyPartitions { have, max };
     }
     topic.partitions.extend_from_slice(missing);
-    Outcome::Done
+    MetadataOutcome::Done
 }
 
-fn delete(image: &mut MetadataImage, id: TopicId) -> Outcome {
+fn delete(image: &mut MetadataImage, id: TopicId) -> MetadataOutcome {
     let name = image.topic_by_id(id).map(|topic| topic.name.clone());
     let Some(name) = name else {
-        return Outcome::NoSuchTopic;
+        return MetadataOutcome::NoSuchTopic;
     };
     image.topics.remove(&name);
     image.deleted.insert(id);
-    Outcome::Done
+    MetadataOutcome::Done
 }
 
-fn cancel_move(image: &mut MetadataImage, id: TopicId, partition: u32, at: u64) -> Outcome {
+fn cancel_move(image: &mut MetadataImage, id: TopicId, partition: u32, at: u64) -> MetadataOutcome {
     let Some(partition) = find_partition(image, id, partition) else {
-        return Outcome::NoSuchTopic;
+        return MetadataOutcome::NoSuchTopic;
     };
     if !partition.reassignment.is_active() {
-        return Outcome::NoMove;
+        return MetadataOutcome::NoMove;
     }
     partition.move_to(&partition.original(), at);
-    Outcome::Done
+    MetadataOutcome::Done
 }
 
 /// Ends a move, unless its target has changed since the command was proposed.
@@ -316,7 +283,7 @@ fn end_move(
     id: TopicId,
     partition: u32,
     has_same_target: impl FnOnce(&PartitionImage) -> bool,
-) -> Outcome {
+) -> MetadataOutcome {
     change_partition(image, id, partition, |partition| {
         if has_same_target(partition) {
             partition.end_move();
@@ -337,12 +304,12 @@ fn change_partition(
     id: TopicId,
     partition: u32,
     change: impl FnOnce(&mut PartitionImage),
-) -> Outcome {
+) -> MetadataOutcome {
     let Some(partition) = find_partition(image, id, partition) else {
-        return Outcome::NoSuchTopic;
+        return MetadataOutcome::NoSuchTopic;
     };
     change(partition);
-    Outcome::Done
+    MetadataOutcome::Done
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ fn topic(name: &str, partitions: usize) -> TopicImage {
     }
 }
 
-fn create_topic(image: &mut MetadataImage, topic: TopicImage) -> Outcome {
+fn create_topic(image: &mut MetadataImage, topic: TopicImage) -> MetadataOutcome {
     Command::CreateTopic {
         topic,
         max_partitions: 4,
@@ -35,28 +35,37 @@ fn create_topic(image: &mut MetadataImage, topic: TopicImage) -> Outcome {
 fn a_name_is_given_once_and_free_after_deletion() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 2);
-    assert_eq!(create_topic(&mut image, orders.clone()), Outcome::Done);
+    assert_eq!(
+        create_topic(&mut image, orders.clone()),
+        MetadataOutcome::Done
+    );
     assert_eq!(
         create_topic(&mut image, topic("orders", 1)),
-        Outcome::TopicExists
+        MetadataOutcome::TopicExists
     );
     let delete = Command::DeleteTopic { id: orders.id };
-    assert_eq!(delete.clone().apply(&mut image, 7), Outcome::Done);
-    assert_eq!(delete.apply(&mut image, 7), Outcome::NoSuchTopic);
-    assert_eq!(create_topic(&mut image, topic("orders", 1)), Outcome::Done);
+    assert_eq!(delete.clone().apply(&mut image, 7), MetadataOutcome::Done);
+    assert_eq!(delete.apply(&mut image, 7), MetadataOutcome::NoSuchTopic);
+    assert_eq!(
+        create_topic(&mut image, topic("orders", 1)),
+        MetadataOutcome::Done
+    );
 }
 
 #[test]
 fn a_topic_knows_which_producers_are_younger() {
     let mut image = MetadataImage::default();
     Command::AllocateProducerIds.apply(&mut image, 7);
-    assert_eq!(create_topic(&mut image, topic("orders", 1)), Outcome::Done);
+    assert_eq!(
+        create_topic(&mut image, topic("orders", 1)),
+        MetadataOutcome::Done
+    );
     let boundary = image.topics["orders"].next_producer_id;
     assert_eq!(boundary, PRODUCER_ID_BLOCK);
 }
 
 /// Adds partitions so that a topic that had `first` ones gets `count`.
-fn grow(image: &mut MetadataImage, id: TopicId, (first, count): (usize, usize)) -> Outcome {
+fn grow(image: &mut MetadataImage, id: TopicId, (first, count): (usize, usize)) -> MetadataOutcome {
     let command = Command::CreatePartitions {
         topic: id,
         first,
@@ -72,14 +81,14 @@ fn a_topic_grows_to_the_largest_number_that_was_requested() {
     let orders = topic("orders", 2);
     let id = orders.id;
     create_topic(&mut image, orders);
-    assert_eq!(grow(&mut image, id, (2, 3)), Outcome::Done);
-    assert_eq!(grow(&mut image, id, (2, 5)), Outcome::Done);
-    let exist = Outcome::PartitionsExist { have: 5 };
+    assert_eq!(grow(&mut image, id, (2, 3)), MetadataOutcome::Done);
+    assert_eq!(grow(&mut image, id, (2, 5)), MetadataOutcome::Done);
+    let exist = MetadataOutcome::PartitionsExist { have: 5 };
     assert_eq!(grow(&mut image, id, (2, 4)), exist);
-    let too_many = Outcome::TooManyPartitions { have: 5, max: 6 };
+    let too_many = MetadataOutcome::TooManyPartitions { have: 5, max: 6 };
     assert_eq!(grow(&mut image, id, (5, 7)), too_many);
     let unknown = grow(&mut image, TopicId::random(), (0, 1));
-    assert_eq!(unknown, Outcome::NoSuchTopic);
+    assert_eq!(unknown, MetadataOutcome::NoSuchTopic);
     let topic = &image.topics["orders"];
     assert_eq!(topic.partitions.len(), 5);
     let created_at = [0, 1, 2, 4].map(|index| topic.partition_created_at(index));
@@ -98,18 +107,24 @@ fn configs_are_altered_in_the_current_image() {
         change: ConfigChange::Replace(configs.clone()),
     };
     let altered = alter(id).apply(&mut image, 9);
-    assert_eq!(altered, Outcome::ConfigsAltered { index: 9 });
+    assert_eq!(altered, MetadataOutcome::ConfigsAltered { index: 9 });
     assert_eq!(image.topics["orders"].configs, configs);
     let unknown = alter(TopicId::random()).apply(&mut image, 9);
-    assert_eq!(unknown, Outcome::NoSuchTopic);
+    assert_eq!(unknown, MetadataOutcome::NoSuchTopic);
 }
 
 #[test]
 fn the_partition_limit_counts_all_topics() {
     let mut image = MetadataImage::default();
-    assert_eq!(create_topic(&mut image, topic("a", 3)), Outcome::Done);
+    assert_eq!(
+        create_topic(&mut image, topic("a", 3)),
+        MetadataOutcome::Done
+    );
     let refused = create_topic(&mut image, topic("b", 2));
-    assert_eq!(refused, Outcome::TooManyPartitions { have: 3, max: 4 });
+    assert_eq!(
+        refused,
+        MetadataOutcome::TooManyPartitions { have: 3, max: 4 }
+    );
 }
 
 #[test]
@@ -117,10 +132,10 @@ fn producer_id_blocks_never_overlap() {
     let mut image = MetadataImage::default();
     let first = Command::AllocateProducerIds.apply(&mut image, 7);
     let second = Command::AllocateProducerIds.apply(&mut image, 7);
-    assert_eq!(first, Outcome::ProducerIds { first: 0 });
+    assert_eq!(first, MetadataOutcome::ProducerIds { first: 0 });
     assert_eq!(
         second,
-        Outcome::ProducerIds {
+        MetadataOutcome::ProducerIds {
             first: PRODUCER_ID_BLOCK
         }
     );
@@ -157,5 +172,5 @@ fn a_move_ends_only_with_its_newest_target_and_cannot_be_cancelled_afterwards() 
         );
     }
     let cancel = Command::CancelMove { topic, partition };
-    assert_eq!(cancel.apply(&mut image, 14), Outcome::NoMove);
+    assert_eq!(cancel.apply(&mut image, 14), MetadataOutcome::NoMove);
 }

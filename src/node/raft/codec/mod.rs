@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::types::{EntryData, SnapshotMeta, TypeConfig, Vote};
-use crate::node::metadata::MemberId;
+use crate::model::MemberId;
 
 /// Initial buffer size: enough for a message without entries.
 const MESSAGE_BYTES: usize = 128;

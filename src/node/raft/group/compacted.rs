@@ -15,9 +15,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::RaftGroup;
-use crate::model::NodeId;
+use crate::model::{MemberId, NodeId};
 use crate::node::link::{Channel, PeerMethod};
-use crate::node::metadata::MemberId;
 use crate::node::raft::codec;
 use crate::node::raft::types::{RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
 use crate::node::storage::{CompactedSegments, CopiedFile};

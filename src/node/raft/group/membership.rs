@@ -9,8 +9,7 @@ use openraft::{ChangeMembers, EmptyNode, EntryPayload};
 
 use super::recovery::NO_CANDIDATE;
 use super::{LogLoss, RaftGroup};
-use crate::model::NodeId;
-use crate::node::metadata::{MemberId, PartitionImage};
+use crate::model::{MemberId, NodeId};
 use crate::node::raft::types::{
     self, CommittedLeaderId, Entry, LogId, RPC_TIMEOUT, StoredMembership, Vote,
 };
@@ -47,22 +46,6 @@ impl ReplicaNodes {
             replication_factor: replicas.len(),
             replicas,
             are_changing: false,
-        }
-    }
-
-    pub fn of(partition: &PartitionImage) -> Self {
-        Self {
-            replicas: partition.replicas.clone(),
-            members: partition
-                .nodes()
-                .map(|node| partition.member(node))
-                .collect(),
-            replication_factor: partition
-                .original()
-                .replicas
-                .len()
-                .min(partition.target().replicas.len()),
-            are_changing: partition.reassignment.is_active(),
         }
     }
 

@@ -28,10 +28,8 @@ use super::network::{FailedAppends, PeerNetworkFactory};
 use super::state_machine::{Applier, ApplyResult, GroupStateMachine, NextSnapshotPosition};
 use super::store::RaftLogStore;
 use super::types::{self, CommittedLeaderId, EntryData, RPC_TIMEOUT, TypeConfig};
-use super::voters::Voters;
-use crate::model::{BootId, GroupId, NodeId};
+use crate::model::{BootId, GroupId, MemberId, NodeId, Voters};
 use crate::node::link::Links;
-use crate::node::metadata::MemberId;
 use crate::node::storage::{GroupLog, LogPosition};
 
 pub use membership::{GroupMembership, Members, MembershipChange, ReplicaNodes};

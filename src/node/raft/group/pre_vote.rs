@@ -18,9 +18,8 @@ use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
 
 use super::RaftGroup;
-use crate::model::{BootId, NodeId};
+use crate::model::{BootId, MemberId, NodeId};
 use crate::node::link::{Channel, PeerMethod};
-use crate::node::metadata::MemberId;
 use crate::node::raft::codec;
 use crate::node::raft::types::TypeConfig;
 use crate::node::storage::LogPosition;

@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use super::types::{self, Entry, LogId, TypeConfig, Vote};
 use crate::model::Bug;
 use crate::node::planted_bugs;
-use crate::node::storage::{GroupLog, LogPosition, OnSynced};
+use crate::node::storage::{GroupLog, LogEntry, LogPosition, OnSynced, Payload};
 
 /// Maximum size in bytes of the entries in one append request, or in one step of applying entries.
 const READ_BYTES: usize = 1 << 20;
@@ -154,7 +154,7 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
         I::IntoIter: OptionalSend,
     {
         let entries = entries.into_iter().map(types::log_entry);
-        let entries: Vec<_> = entries.map(planted_bugs::stored).collect();
+        let entries: Vec<_> = entries.map(with_planted_bug).collect();
         let last = entries.last().map(|entry| entry.at.index);
         self.log.wait_for_capacity().await;
         if planted_bugs::planted(Bug::AckBeforeSync) {
@@ -196,3 +196,12 @@ pub async fn synced(write: impl FnOnce(OnSynced) -> io::Result<()>) -> io::Resul
 
 #[cfg(test)]
 mod tests;
+
+fn with_planted_bug(mut entry: LogEntry) -> LogEntry {
+    if planted_bugs::planted(Bug::ReplicaDiverges)
+        && let Payload::Data(batches) = &mut entry.payload
+    {
+        *batches = planted_bugs::records::diverged(batches.clone());
+    }
+    entry
+}

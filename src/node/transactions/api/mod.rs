@@ -17,14 +17,10 @@ use super::{limits, orphans};
 use crate::node::coordinator::{self, RequestId, StateLog};
 
 impl TransactionCoordinators {
-    /// Handles a request of the transaction APIs. Returns any other request as the error.
-    pub async fn handle(
-        &self,
-        version: i16,
-        request: RequestKind,
-    ) -> Result<ResponseKind, RequestKind> {
+    /// Handles a request of the transaction APIs. `None` for any other request.
+    pub async fn handle(&self, version: i16, request: RequestKind) -> Option<ResponseKind> {
         let shard = |id: &str| self.hosted.coordinator_for(id);
-        Ok(match request {
+        Some(match request {
             RequestKind::AddPartitionsToTxn(it) => {
                 add_partitions::handle(self, version, it).await.into()
             }
@@ -39,7 +35,7 @@ impl TransactionCoordinators {
                 self.answer_query(&it).await.into()
             }
             RequestKind::ListTransactions(it) => describe::list(self.hosted.all(), it).await.into(),
-            other => return Err(other),
+            _ => return None,
         })
     }
 }

@@ -9,9 +9,9 @@ mod timeline;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use super::model::{Conclusion, Report, RunReport, ScenarioReport};
+use super::model::{Report, RunReport, ScenarioReport};
 use super::text::{seconds, title, value};
-use crate::scenarios::checker::{Counts, InvariantReport, InvariantResult, Violation};
+use crate::scenarios::checker::{Conclusion, Counts, InvariantReport, InvariantResult, Violation};
 use crate::scenarios::metrics::{Distribution, Metric, Unit};
 use timeline::{n, timelines};
 

@@ -31,8 +31,8 @@ use self::plan::{
     record_bytes, response_limit,
 };
 use self::sessions::{NO_SESSION, SessionEpoch};
-use super::HandlerContext;
 use super::checks::check_epoch;
+use super::{HandlerContext, bugs};
 use crate::model::{TopicId, defaults};
 use crate::node::broker::limits::MemoryPermit;
 use crate::node::partition::{Isolation, Offsets, Partition, ServingRole};
@@ -268,7 +268,7 @@ impl Fetch<'_> {
         if matches!(serving, ServingRole::Follower { .. }) && self.version < FOLLOWERS {
             return Err(ResponseError::NotLeaderOrFollower);
         }
-        if planted_bugs::rejects_offset(serving, requested.partition_max_bytes) {
+        if bugs::rejects_offset(serving, requested.partition_max_bytes) {
             return Err(ResponseError::OffsetOutOfRange);
         }
         let end_of_epoch = || replica.epoch_end(requested.last_fetched_epoch);
@@ -286,9 +286,9 @@ impl Fetch<'_> {
         let from = requested.fetch_offset;
         let isolation = Isolation::of(self.request.isolation_level);
         let records = match budget.limit(requested.partition_max_bytes) {
-            Some(limit) if !planted_bugs::starves(serving, self.request.min_bytes) => {
+            Some(limit) if !bugs::starves(serving, self.request.min_bytes) => {
                 let batches = replica.read_isolated(from, limit, isolation).await?;
-                planted_bugs::fetched(batches, isolation)
+                bugs::fetched(batches, isolation)
             }
             _ => Bytes::new(),
         };

@@ -34,13 +34,13 @@ use tokio::time::Instant;
 use self::check::RejectedBatch;
 use self::transaction::{Guards, client_error, partition_check, reject_unverified, take_guards};
 use self::validate::{CheckedBatch, ValidatedRequest};
-pub use self::validate::{needs_codec, validate, validate_in_thread};
 use super::view::LeaderHint;
-use super::{HandlerContext, bounded_timeout, text};
+use super::{HandlerContext, bounded_timeout, bugs, text};
 use crate::node::metadata::{MetadataImage, TopicImage};
 use crate::node::partition::{Acks, Appended, Partition, TransactionGuard};
-use crate::node::planted_bugs;
 use crate::protocol::topic::valid_name;
+
+pub use self::validate::{needs_codec, validate, validate_in_thread};
 
 /// The first version with record errors and messages (KIP-467).
 const MESSAGES: i16 = 8;
@@ -264,8 +264,8 @@ impl ProduceContext<'_> {
     ) -> Result<(Arc<Partition>, Acks, Bytes), RejectedBatch> {
         let acks = self.acks?;
         let partition = self.cx.cluster.partition(&topic.name, index)?;
-        let (partition, batch) = planted_bugs::produced(&self.cx.cluster, partition, batch?);
-        if let Some(error) = planted_bugs::false_error(&partition, &batch) {
+        let (partition, batch) = bugs::produced(&self.cx.cluster, partition, batch?);
+        if let Some(error) = bugs::false_error(&partition, &batch) {
             return Err(error.into());
         }
         Ok((partition, acks, batch))
@@ -283,7 +283,7 @@ impl ProduceContext<'_> {
         let stats = Arc::clone(&self.cx.stats);
         let append = async move {
             let bytes = batch.len() as u64;
-            if let Some(copy) = planted_bugs::second_copy(&batch) {
+            if let Some(copy) = bugs::second_copy(&batch) {
                 let _unreported = partition.append(copy, acks, timeout).await;
             }
             let appended = match guard {
@@ -292,7 +292,7 @@ impl ProduceContext<'_> {
             };
             let appended = appended.map_err(|error| RejectedBatch::from(to_client_error(error)))?;
             stats.produced_bytes.add(bytes);
-            Ok(planted_bugs::acked(appended))
+            Ok(bugs::acked(appended))
         };
         let mut append: BoxFuture<'static, AppendResult> = unconstrained(append).boxed();
         match (&mut append).now_or_never() {

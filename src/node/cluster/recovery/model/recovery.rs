@@ -2,9 +2,8 @@
 
 use super::group::Node;
 use super::log::{End, Log, Term};
-use crate::model::NodeId;
+use crate::model::{MemberId, NodeId};
 use crate::node::cluster::recovery::reports::{RecoveringReplica, ReplicaReport};
-use crate::node::metadata::MemberId;
 use crate::node::raft::RecoveryState;
 use crate::node::storage::LogPosition;
 

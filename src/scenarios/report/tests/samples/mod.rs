@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::model::{Engine, NodeId};
 use crate::scenarios::Invariant;
-use crate::scenarios::catalogue::Scenario;
+use crate::scenarios::catalog::Scenario;
 use crate::scenarios::checker::check_history;
 use crate::scenarios::history::{
     AssignmentId, ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult,

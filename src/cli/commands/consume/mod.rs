@@ -1,0 +1,216 @@
+//! `consume TOPIC`: prints records, one per line, alone or as a member of a consumer group.
+
+mod group;
+mod sink;
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use crate::cli::context::runtime::block_on;
+use crate::cli::context::target::{Target, TargetArgs, no_leader};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure};
+use crate::cli::output::printer::Printer;
+use crate::client::ErrorCode;
+use crate::client::consumer::{
+    ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start,
+};
+use sink::Sink;
+
+const GIVE_UP_AFTER: Duration = Duration::from_mins(1);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev consume orders --from-beginning",
+    after_long_help = "With --from-beginning or --offset, reading stops at the offset where the log ended at the start, unless --follow is given. \
+Without them, only new records are read, until --max or Ctrl-C.\n\n\
+With --group, the partitions are shared with the group's other consumers. Any client with the range assignor can join. \
+Reading starts at the committed offset; if there is none, at the first record with --from-beginning, otherwise at new records. \
+It continues until --max or Ctrl-C. Printed records are committed every half second and at the end.\n\n\
+--format is a template with {topic} {partition} {offset} {timestamp} {key} {value} \\t and \\n, or the word json.\n\n\
+Exit codes:\n  0    ok\n  2    usage error\n  3    a partition had no leader for 10 s, or could not be read for a minute, or the group could not be joined for a minute\n  5    no such topic or partition, or the group rejected this consumer\n  6    no such cluster, or not running\n\n\
+Example:\n  chronik-dev consume orders --offset 10 --max 5 --format '{partition}@{offset} {key}={value}'"
+)]
+pub struct Args {
+    /// Topic name
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    topic: String,
+    /// Start at the earliest offset
+    #[arg(long, conflicts_with = "offset")]
+    from_beginning: bool,
+    /// Start at this offset
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    offset: Option<i64>,
+    /// Read only this partition
+    #[arg(long, value_name = "N")]
+    partition: Option<u32>,
+    /// Join this consumer group, and commit the printed records
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["offset", "partition"],
+          value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    group: Option<String>,
+    /// Stop after this number of records
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    max: Option<u64>,
+    /// Wait for new records at the end
+    #[arg(short, long)]
+    follow: bool,
+    /// Output format of a record
+    #[arg(long, value_name = "FORMAT", default_value = "{value}")]
+    format: String,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+impl Args {
+    fn start(&self) -> Start {
+        match self.offset {
+            Some(offset) => Start::Offset(offset),
+            None if self.from_beginning => Start::Earliest,
+            None => Start::Latest,
+        }
+    }
+
+    fn end(&self) -> End {
+        if self.follow || self.group.is_some() || self.start() == Start::Latest {
+            End::Never
+        } else {
+            End::Now
+        }
+    }
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    block_on(read(printer, args))
+}
+
+async fn read(printer: &Printer, args: &Args) -> CommandResult {
+    let target = args.target.resolve(printer).await?;
+    let result = match &args.group {
+        Some(group) => group::read(printer, args, &target, group).await,
+        None => alone(printer, args, &target).await,
+    };
+    target.suggest_topic(&args.topic, result).await
+}
+
+async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult {
+    let settings = ConsumerSettings {
+        bootstrap: target.brokers.clone(),
+        topic: args.topic.clone(),
+        partitions: args.partition.map_or(Partitions::All, Partitions::One),
+        start: args.start(),
+        end: args.end(),
+        place_within: GIVE_UP_AFTER,
+        give_up_after: GIVE_UP_AFTER,
+    };
+    let mut leaderless = pin!(leaderless(args, target));
+    let mut consumer = tokio::select! {
+        opened = Consumer::open(settings) => {
+            opened.map_err(|error| failure(target, &args.topic, error))?
+        }
+        failure = &mut leaderless => return Err(failure),
+    };
+    let mut reading = TopicPrinter {
+        printer,
+        target,
+        sink: Sink::new(printer, args),
+        cut: BTreeMap::new(),
+    };
+    let interrupted = tokio::select! {
+        read = reading.run(&args.topic, &mut consumer) => read.map(|()| false)?,
+        failure = &mut leaderless => return Err(failure),
+        _interrupt = tokio::signal::ctrl_c() => true,
+    };
+    // Ctrl-C is the normal end of a consumer that waits for new records. With `End::Now`, the
+    // consumer ends by itself, so after Ctrl-C its output is incomplete, which is an error.
+    if interrupted && args.end() == End::Now {
+        return Err(Failure::interrupted());
+    }
+    let mut positions: BTreeMap<u32, i64> = consumer.positions().collect();
+    positions.extend(reading.cut);
+    Ok(reading.sink.conclude(&positions))
+}
+
+/// Waits until [`Target::leaderless`] reports a partition that this command reads, and returns the
+/// error.
+async fn leaderless(args: &Args, target: &Target) -> Failure {
+    let is_read = |partition| args.partition.is_none_or(|wanted| wanted == partition);
+    loop {
+        let mut found = target.leaderless(&args.topic).await;
+        found.retain(|it| is_read(it.partition));
+        if !found.is_empty() {
+            return Failure::new(Exit::NotReady, "NO_ANSWER", no_leader(&found))
+                .hint(target.replicas_down());
+        }
+    }
+}
+
+struct TopicPrinter<'a> {
+    printer: &'a Printer,
+    target: &'a Target,
+    sink: Sink<'a>,
+    /// The offset of the first record that was fetched but not printed because of `--max`, by
+    /// partition. It replaces the consumer's position, which is after all fetched records.
+    cut: BTreeMap<u32, i64>,
+}
+
+impl TopicPrinter<'_> {
+    async fn run(&mut self, topic: &str, consumer: &mut Consumer) -> Result<(), Failure> {
+        while !self.sink.is_full() {
+            let next = consumer.next().await;
+            match next.map_err(|error| failure(self.target, topic, error))? {
+                Some(ConsumerEvent::Records { partition, records }) => {
+                    let next = self.sink.take(partition, &records)?;
+                    let last = records.last().map(|record| record.offset + 1);
+                    self.cut
+                        .extend(next.filter(|_| next != last).map(|next| (partition, next)));
+                }
+                Some(other) => report(self.printer, &other),
+                None => break,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Prints consumer events other than records.
+fn report(printer: &Printer, event: &ConsumerEvent) {
+    match event {
+        ConsumerEvent::Records { .. } => {}
+        ConsumerEvent::Trouble(error) => printer.detail(format!("{error}; looking up the leader")),
+        ConsumerEvent::Skipped {
+            partition,
+            from,
+            to,
+        } => printer.warn(format!(
+            "partition {partition}: records from offset {from} to before {to} no longer exist"
+        )),
+    }
+}
+
+fn failure(target: &Target, topic: &str, error: ConsumeError) -> Failure {
+    match error {
+        ConsumeError::Bootstrap(error) => target.unreachable(&error),
+        ConsumeError::NoTopic(topic) => target.no_topic(&topic),
+        ConsumeError::NoPartition { .. } => target.no_partition(topic, error.to_string()),
+        ConsumeError::Stuck { .. } => {
+            Failure::new(Exit::NotReady, "NO_ANSWER", error.to_string()).hint(target.status_hint())
+        }
+        // No broker returned the offsets in time: an outage. The next arm handles an unknown topic.
+        ConsumeError::OffsetsUnknown { ref source, .. }
+            if source.code() != Some(ErrorCode::UNKNOWN_TOPIC) =>
+        {
+            Failure::new(Exit::NotReady, "NO_ANSWER", error.to_string()).hint(target.status_hint())
+        }
+        ConsumeError::OffsetsUnknown {
+            ref source,
+            partition,
+        }
+        | ConsumeError::Offsets {
+            ref source,
+            partition,
+        } => target.refused(
+            &format!("find the offsets of partition {partition}"),
+            source,
+        ),
+    }
+}

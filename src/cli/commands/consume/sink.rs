@@ -1,0 +1,185 @@
+//! Prints consumed records, or collects them for the JSON output.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::sync::LazyLock;
+
+use regex::Regex;
+use serde_json::{Value, json};
+
+use super::Args;
+use crate::cli::output::outcome::{Failure, Outcome};
+use crate::cli::output::printer::{Format, Printer};
+use crate::protocol::records::Record;
+
+/// Default of `--max` with `--json`, which keeps all records in memory until the end.
+const MAX_IN_ENVELOPE: u64 = 10_000;
+
+pub struct Sink<'a> {
+    topic: &'a str,
+    format: Style<'a>,
+    /// Number of records that may still be printed.
+    left: u64,
+    /// Whether [`MAX_IN_ENVELOPE`] limits the output, because `--max` is not given. If the limit is
+    /// reached, the command prints a warning.
+    limited: bool,
+    read: u64,
+}
+
+enum Style<'a> {
+    Template(&'a str),
+    JsonLines,
+    Envelope(Vec<Value>),
+}
+
+impl<'a> Sink<'a> {
+    pub fn new(printer: &Printer, args: &'a Args) -> Self {
+        let format = match (printer.format, args.format.as_str()) {
+            (Format::Json, _) => Style::Envelope(Vec::new()),
+            (Format::Text, "json") => Style::JsonLines,
+            (Format::Text, template) => Style::Template(template),
+        };
+        let envelope = matches!(format, Style::Envelope(_));
+        let all = if envelope { MAX_IN_ENVELOPE } else { u64::MAX };
+        Self {
+            topic: &args.topic,
+            format,
+            left: args.max.unwrap_or(all),
+            limited: envelope && args.max.is_none(),
+            read: 0,
+        }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.left == 0
+    }
+
+    /// Prints or collects records up to the limit. Returns the offset after the last of these
+    /// records.
+    pub fn take(&mut self, partition: u32, records: &[Record]) -> Result<Option<i64>, Failure> {
+        let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
+        let records = &records[..records.len().min(wanted)];
+        self.left -= records.len() as u64;
+        self.read += records.len() as u64;
+        let mut out = Vec::new();
+        for record in records {
+            match &mut self.format {
+                Style::Template(template) => {
+                    fill(&mut out, template, self.topic, partition, record);
+                }
+                Style::JsonLines => out.extend(as_json(partition, record).to_string().into_bytes()),
+                Style::Envelope(all) => {
+                    all.push(as_json(partition, record));
+                    continue;
+                }
+            }
+            out.push(b'\n');
+        }
+        print(&out)?;
+        Ok(records.last().map(|record| record.offset + 1))
+    }
+
+    /// The command's outcome, with the next offset of each partition.
+    pub fn conclude(self, positions: &BTreeMap<u32, i64>) -> Outcome {
+        let position =
+            |(partition, offset)| json!({ "partition": partition, "next_offset": offset });
+        let positions: Vec<Value> = positions.iter().map(position).collect();
+        let messages = match self.format {
+            Style::Envelope(all) => all,
+            Style::Template(_) | Style::JsonLines => Vec::new(),
+        };
+        let outcome = Outcome::new(json!({
+            "topic": self.topic,
+            "count": self.read,
+            "messages": messages,
+            "positions": positions,
+        }));
+        if self.limited && self.left == 0 {
+            let warning = format!("stopped after {MAX_IN_ENVELOPE} messages; use --max for more");
+            return outcome.with_warnings(vec![warning]);
+        }
+        outcome
+    }
+}
+
+/// Writes raw bytes, because values need not be text.
+fn print(out: &[u8]) -> Result<(), Failure> {
+    let mut stdout = std::io::stdout().lock();
+    let printed = stdout.write_all(out).and_then(|()| stdout.flush());
+    printed.map_err(|error| Failure::stdout(&error))
+}
+
+fn as_json(partition: u32, record: &Record) -> Value {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let headers = record
+        .headers
+        .iter()
+        .map(|(key, value)| json!({ "key": text(key), "value": value.as_deref().map(text) }));
+    json!({
+        "partition": partition,
+        "offset": record.offset,
+        "timestamp": record.timestamp,
+        "key": record.key.as_deref().map(text),
+        "value": record.value.as_deref().map(text),
+        "headers": headers.collect::<Vec<_>>(),
+    })
+}
+
+/// Fills a template with the fields of a record. Unknown names in braces stay as they are.
+fn fill(out: &mut Vec<u8>, template: &str, topic: &str, partition: u32, record: &Record) {
+    static PLACEHOLDER: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"\{[a-z]+\}|\\[tn\\]").expect("the expression is valid"));
+    let mut rest = 0;
+    for found in PLACEHOLDER.find_iter(template) {
+        out.extend(&template.as_bytes()[rest..found.start()]);
+        rest = found.end();
+        match found.as_str() {
+            r"\t" => out.push(b'\t'),
+            r"\n" => out.push(b'\n'),
+            r"\\" => out.push(b'\\'),
+            "{topic}" => out.extend(topic.bytes()),
+            "{partition}" => out.extend(partition.to_string().bytes()),
+            "{offset}" => out.extend(record.offset.to_string().bytes()),
+            "{timestamp}" => out.extend(record.timestamp.to_string().bytes()),
+            "{key}" => out.extend(record.key.as_deref().unwrap_or_default()),
+            "{value}" => out.extend(record.value.as_deref().unwrap_or_default()),
+            unknown => out.extend(unknown.bytes()),
+        }
+    }
+    out.extend(&template.as_bytes()[rest..]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filled(template: &str) -> String {
+        let record = Record {
+            offset: 7,
+            timestamp: 1000,
+            key: Some("k".into()),
+            value: Some("v{key}".into()),
+            headers: Vec::new(),
+        };
+        let mut out = Vec::new();
+        fill(&mut out, template, "t", 2, &record);
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn a_template_is_filled_once() {
+        assert_eq!(filled("{value}"), "v{key}");
+        assert_eq!(
+            filled("{topic}/{partition}@{offset}\\t{key} {timestamp}"),
+            "t/2@7\tk 1000"
+        );
+    }
+
+    #[test]
+    fn what_is_no_field_stays() {
+        assert_eq!(
+            filled("{\"v\": \"{value}\"} {x} \\q {"),
+            "{\"v\": \"v{key}\"} {x} \\q {"
+        );
+    }
+}

@@ -1,0 +1,92 @@
+//! `doctor`: checks this machine for problems and prints a fix for each.
+
+mod checks;
+mod disk;
+
+use serde_json::{Value, json};
+
+use super::ports::default_plan;
+use crate::cli::context::cluster::{ClusterNameArgs, user_dirs};
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Exit, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::Style;
+use crate::supervisor::find;
+use checks::{Finding, PortPlanOwner, Severity, examine, outages};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev doctor",
+    after_long_help = "\
+Changes nothing. Checks the ports of the stored cluster or, if there is none, of the default plan.
+
+Exit codes:
+  0  no problem that keeps a cluster from running
+  5  at least one such problem
+
+Example:
+  chronik-dev doctor --json"
+)]
+pub struct Args {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let cluster = args.cluster.choose(printer);
+    let plan_of = match find(&user_dirs(), &cluster.name) {
+        Some(directory) if directory.is_locked() => PortPlanOwner::Running(&cluster.name),
+        Some(_) => PortPlanOwner::Stopped(&cluster.name),
+        None => PortPlanOwner::New,
+    };
+    let plan = cluster.spec().map(|spec| spec.ports);
+    let plan = plan.or_else(|_none| default_plan())?;
+    let mut findings = examine(&user_dirs(), &plan, plan_of);
+    findings.extend(block_on(async { Ok(outages(&user_dirs()).await) })?);
+    let data: Value = findings.iter().map(json).collect();
+    let lines: Vec<String> = findings
+        .iter()
+        .map(|finding| line(finding, printer.stdout))
+        .collect();
+    let bad = findings
+        .iter()
+        .any(|finding| severity(finding) == Some(Severity::Bad));
+    let exit = if bad { Exit::Precondition } else { Exit::Ok };
+    Ok(Outcome::new(data)
+        .with_text(lines.join("\n"))
+        .with_exit(exit))
+}
+
+fn severity(finding: &Finding) -> Option<Severity> {
+    finding.problem.as_ref().map(|problem| problem.severity)
+}
+
+fn fix(finding: &Finding) -> Option<&String> {
+    finding.problem.as_ref()?.fix.as_ref()
+}
+
+fn json(finding: &Finding) -> Value {
+    let health = match severity(finding) {
+        None => "good",
+        Some(Severity::Poor) => "poor",
+        Some(Severity::Bad) => "bad",
+    };
+    json!({
+        "check": finding.check,
+        "health": health,
+        "finding": finding.text,
+        "cure": fix(finding),
+    })
+}
+
+fn line(finding: &Finding, style: Style) -> String {
+    let mark = match severity(finding) {
+        None => style.green("✓ good"),
+        Some(Severity::Poor) => style.yellow("! poor"),
+        Some(Severity::Bad) => style.red("✗ bad "),
+    };
+    let fix = fix(finding).map_or_else(String::new, |fix| {
+        format!("\n{:21}{} {fix}", "", style.cyan("fix:"))
+    });
+    format!("{mark}  {:<11}  {}{fix}", finding.check, finding.text)
+}

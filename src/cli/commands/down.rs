@@ -1,0 +1,142 @@
+//! `down`: stops one cluster or all, and removes the data with `--wipe`.
+
+use std::path::PathBuf;
+
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use serde_json::json;
+
+use crate::cli::context::cluster::{ClusterNameArgs, clusters, user_dirs};
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::supervisor::{
+    self, ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, locate, register,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev down --wipe",
+    after_long_help = "\
+Exit codes:
+  0  stopped
+  5  the cluster is not in --data-dir, or a broker of another engine is still running
+  6  no such cluster, or not running (--wipe also removes a stopped cluster: 0)
+  8  the cluster directory is locked and its supervisor does not answer
+
+Example:
+  chronik-dev down --all"
+)]
+pub struct Args {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+    /// Stop all clusters of this user; --wipe also removes the stopped ones
+    #[arg(long)]
+    all: bool,
+    /// Also remove the data
+    #[arg(long)]
+    wipe: bool,
+    /// Act only on a cluster that is stored in this directory
+    #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+}
+
+/// Rejects `down --all` with `--cluster`. clap's `conflicts_with` would reject `CHRONIK_CLUSTER`, too.
+pub fn check_conflict(matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+    let Some(down) = matches.subcommand_matches("down") else {
+        return Ok(());
+    };
+    if down.get_flag("all") && down.value_source("cluster") == Some(ValueSource::CommandLine) {
+        let message = "the argument '--all' cannot be used with '--cluster <NAME>'\n";
+        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+    }
+    Ok(())
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let names = names(printer, args)?;
+    block_on(async {
+        let (mut stopped, mut failure) = (Vec::new(), None);
+        for name in names {
+            match down(printer, args, &name).await {
+                Ok(()) => stopped.push(name),
+                // With --all, a stopped cluster is not an error.
+                Err(error) if args.all && error.code == ControlErrorCode::NotRunning => {}
+                Err(error) if failure.is_some() => printer.warn(error.message),
+                Err(error) => failure = Some(error),
+            }
+        }
+        if let Some(error) = failure {
+            return Err(error.into());
+        }
+        let data = json!({ "clusters": stopped, "wiped": args.wipe });
+        Ok(Outcome::new(data))
+    })
+}
+
+fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
+    let data_dir = args.data_dir.as_deref();
+    if let Some(path) = data_dir {
+        let registered = register(&user_dirs(), path);
+        registered.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
+    }
+    if args.all {
+        let mut chosen = clusters()?;
+        for other in chosen.extract_if(.., |entry| {
+            data_dir.is_some_and(|path| !entry.dir.is_at(path))
+        }) {
+            printer.say(format!(
+                "cluster {} is in another directory and is left alone",
+                other.name
+            ));
+        }
+        return Ok(chosen.into_iter().map(|entry| entry.name).collect());
+    }
+    // `--wipe` deletes data, so it acts only on the cluster that the user named, or on `dev`.
+    let cluster = if args.wipe {
+        args.cluster.named()
+    } else {
+        args.cluster.choose(printer)
+    };
+    cluster.require_in(data_dir)?;
+    Ok(vec![cluster.name])
+}
+
+async fn down(printer: &Printer, args: &Args, name: &ClusterName) -> Result<(), ControlError> {
+    let ephemeral = locate(&user_dirs(), name).is_ok_and(|spec| spec.ephemeral);
+    if environment::is_cluster_of_run(name)
+        && let Some(dir) = find(&user_dirs(), name)
+        && let Err(error) = dir.keep_logs()
+    {
+        // The command of `run` may still fail. If it does not, `run` removes the logs.
+        printer.warn(format!("cannot keep the nodes' logs: {error}"));
+    }
+    let stopped = match ClusterHandle::connect(&user_dirs(), name).await {
+        Ok(handle) => handle.down().await,
+        Err(error) => Err(error),
+    };
+    match stopped {
+        Err(error) if args.wipe && is_gone(error.code) => {}
+        Err(error) => return Err(error),
+        Ok(()) => printer.say(format!("cluster {name} is stopped")),
+    }
+    if args.wipe {
+        match supervisor::wipe(&user_dirs(), name) {
+            // No error: the supervisor removes an ephemeral cluster when it stops.
+            Err(error) if ephemeral && error.code == ControlErrorCode::NoCluster => {}
+            wiped => wiped?,
+        }
+        printer.say(format!("cluster {name} is removed"));
+    }
+    Ok(())
+}
+
+/// Whether the error means that the cluster does not exist or was not running. `--wipe` ignores
+/// such an error, because the data may still exist.
+fn is_gone(code: ControlErrorCode) -> bool {
+    matches!(
+        code,
+        ControlErrorCode::NotRunning | ControlErrorCode::NoCluster
+    )
+}

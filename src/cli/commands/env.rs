@@ -1,0 +1,132 @@
+//! `env`: prints the environment variables that clients need, in the syntax of a shell.
+
+use serde_json::{Value, json};
+
+use crate::cli::context::cluster::ClusterNameArgs;
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{CommandResult, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::model::ClusterSpec;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  eval \"$(chronik-dev env)\"",
+    after_long_help = "\
+Exit codes:
+  0  ok
+  6  no such cluster
+
+Examples:
+  eval \"$(chronik-dev env)\"
+  chronik-dev env --shell fish | source
+  chronik-dev env --shell dotenv > .env"
+)]
+pub struct Args {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+    /// Output syntax [default: the login shell]
+    #[arg(long, value_enum)]
+    shell: Option<Shell>,
+    /// Print commands that unset the variables
+    #[arg(long)]
+    unset: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Shell {
+    /// export KEY='value'
+    Bash,
+    /// set -gx KEY 'value'
+    Fish,
+    /// One JSON object
+    Json,
+    /// KEY="value"
+    Dotenv,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let cluster = args.cluster.choose(printer);
+    let variables = variables(&cluster.spec()?);
+    let stopped = (!args.unset && cluster.is_stopped()).then(|| {
+        let up = cluster.command("up -d");
+        format!(
+            "cluster {} is not running, so these addresses may reach another program; {up}",
+            cluster.name
+        )
+    });
+    let shell = args
+        .shell
+        .unwrap_or_else(|| match environment::shell().as_deref() {
+            Some("fish") => Shell::Fish,
+            _ => Shell::Bash,
+        });
+    let variables = variables.into_iter();
+    let variables: Vec<Variable> = variables
+        .map(|(name, value)| (name, (!args.unset).then_some(value)))
+        .collect();
+    let data: Value = variables
+        .iter()
+        .map(|(name, value)| json!({ "name": name, "value": value }))
+        .collect();
+    Ok(Outcome::new(data)
+        .with_text(script(shell, &variables))
+        .with_warnings(stopped.into_iter().collect()))
+}
+
+/// Environment variables for clients. chronik-dev itself reads only `CHRONIK_CLUSTER` of them.
+pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
+    let first = spec.ports.0[0];
+    let bootstrap = spec.bootstrap();
+    let url = |port: u16| format!("http://127.0.0.1:{port}");
+    let mut variables = vec![
+        ("CHRONIK_CLUSTER", spec.name.clone()),
+        ("BOOTSTRAP_SERVERS", bootstrap.clone()),
+        ("KAFKA_BOOTSTRAP_SERVERS", bootstrap),
+    ];
+    let containers = spec.containers.iter();
+    variables.extend(containers.map(|it| ("CONTAINER_BOOTSTRAP_SERVERS", it.bootstrap())));
+    variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
+    variables.extend(first.search.map(|port| ("CHRONIK_SEARCH_URL", url(port))));
+    variables
+}
+
+/// Name and value of an environment variable. Without a value, the variable is unset.
+type Variable = (&'static str, Option<String>);
+
+fn script(shell: Shell, variables: &[Variable]) -> String {
+    let line = |(name, value): &Variable| match (shell, value) {
+        (Shell::Bash, Some(value)) => format!("export {name}='{value}'"),
+        (Shell::Bash, None) => format!("unset {name}"),
+        (Shell::Fish, Some(value)) => format!("set -gx {name} '{value}'"),
+        (Shell::Fish, None) => format!("set -e {name}"),
+        (Shell::Dotenv, Some(value)) => format!("{name}=\"{value}\""),
+        (Shell::Dotenv, None) => format!("{name}="),
+        (Shell::Json, value) => format!("{}:{}", json!(name), json!(value)),
+    };
+    let mut lines: Vec<String> = variables.iter().map(line).collect();
+    match shell {
+        Shell::Json => {
+            lines.sort_unstable();
+            format!("{{{}}}", lines.join(","))
+        }
+        _ => lines.join("\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_shell_has_its_words() {
+        let set = |shell| script(shell, &[("A", Some(String::from("b:1")))]);
+        let unset = |shell| script(shell, &[("A", None)]);
+        assert_eq!(set(Shell::Bash), "export A='b:1'");
+        assert_eq!(set(Shell::Fish), "set -gx A 'b:1'");
+        assert_eq!(set(Shell::Dotenv), "A=\"b:1\"");
+        assert_eq!(set(Shell::Json), r#"{"A":"b:1"}"#);
+        assert_eq!(unset(Shell::Bash), "unset A");
+        assert_eq!(unset(Shell::Fish), "set -e A");
+        assert_eq!(unset(Shell::Json), r#"{"A":null}"#);
+    }
+}

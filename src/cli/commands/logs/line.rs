@@ -1,0 +1,72 @@
+//! A log line with its node and timestamp.
+
+use crate::cli::output::render::Style;
+use crate::model::NodeId;
+use crate::supervisor::{escape, is_error};
+
+/// Length of `2026-01-31T12:00:00`, the part by which a timestamp is recognized.
+const STAMP: usize = 19;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Line {
+    pub node: NodeId,
+    pub text: String,
+    /// The timestamp as text. A line without a timestamp gets that of the previous line.
+    stamp: String,
+}
+
+impl Line {
+    /// A line without a timestamp gets `before`, the timestamp of the previous line.
+    pub fn new(node: NodeId, text: &str, before: &str) -> Self {
+        let own = text.split_whitespace().next().filter(|word| is_stamp(word));
+        Self {
+            node,
+            text: text.to_owned(),
+            stamp: own.unwrap_or(before).to_owned(),
+        }
+    }
+
+    /// The timestamp. Timestamps can be compared as text.
+    pub fn time(&self) -> &str {
+        &self.stamp
+    }
+
+    /// The line for printing: prefixed with the node, control characters escaped.
+    pub fn show(&self, style: Style) -> String {
+        let text = escape(&self.text);
+        let text = if is_error(&self.text) {
+            style.red(&text)
+        } else {
+            text
+        };
+        format!("{} {text}", style.cyan(&format!("{} |", self.node)))
+    }
+}
+
+fn is_stamp(word: &str) -> bool {
+    let form = b"0000-00-00T00:00:00";
+    word.len() >= STAMP
+        && word.bytes().zip(form).all(|(byte, form)| match form {
+            b'0' => byte.is_ascii_digit(),
+            other => byte == *other,
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_without_a_timestamp_belongs_to_the_one_before() {
+        let first = Line::new(NodeId(1), "2026-01-31T12:00:00.5Z  INFO up", "");
+        assert_eq!(first.time(), "2026-01-31T12:00:00.5Z");
+        let second = Line::new(NodeId(1), "  at src/lib.rs:1", first.time());
+        assert_eq!(second.time(), first.time());
+    }
+
+    #[test]
+    fn a_log_cannot_drive_the_terminal() {
+        let line = Line::new(NodeId(1), "a\u{1b}[2Jb", "");
+        assert_eq!(line.show(Style::plain()), "node-1 | a\\u{1b}[2Jb");
+    }
+}

@@ -1,0 +1,126 @@
+//! `logs`: prints the nodes' logs, merged by time. The cluster need not run.
+
+mod file;
+mod line;
+
+use std::time::{Duration, SystemTime};
+
+use regex::Regex;
+use serde_json::json;
+
+use crate::cli::context::cluster::{ClusterNameArgs, user_dirs};
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
+use crate::cli::output::printer::{Format, Printer};
+use crate::cli::output::render::clock::timestamp;
+use crate::model::parse_duration;
+use crate::supervisor::{Selector, find, is_error};
+
+pub use file::LogFile;
+pub use line::Line;
+
+/// Interval at which the log files are checked for new lines. They are polled, because not all
+/// systems have file notifications.
+const POLL_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev logs 2 -f --grep leader",
+    after_long_help = "\
+SEL: 2 or node-2, 1,3, leader, follower, any, minority, majority, all
+
+Exit codes:
+  0  ok
+  2  no such node, or an invalid regular expression
+  6  no such cluster, or SEL needs the leader and the cluster is not running
+
+Example:
+  chronik-dev logs all --errors --since 30s"
+)]
+pub struct Args {
+    /// Nodes to show [default: all]
+    #[arg(value_name = "SEL")]
+    select: Option<Selector>,
+    /// Follow new lines
+    #[arg(short, long, conflicts_with = "json")]
+    follow: bool,
+    /// Only lines newer than this
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    since: Option<Duration>,
+    /// Only lines that match this regular expression
+    #[arg(long, value_name = "RE")]
+    grep: Option<Regex>,
+    /// Only error lines
+    #[arg(long)]
+    errors: bool,
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let cluster = args.cluster.choose(printer);
+    let spec = cluster.spec()?;
+    let dir = find(&user_dirs(), &cluster.name).expect("its spec was just read");
+    block_on(async {
+        let nodes = cluster.nodes(&spec, args.select.as_ref()).await?;
+        let mut files: Vec<LogFile> = nodes
+            .into_iter()
+            .map(|node| LogFile::tail(node, dir.node_log(node), file::MAX_READ))
+            .collect();
+        let mut lines = read_all(&mut files);
+        let earliest = args.since.map(|since| timestamp(SystemTime::now() - since));
+        lines.retain(|line| args.selects(line, earliest.as_deref()));
+        if printer.format == Format::Json {
+            let data = lines
+                .iter()
+                .map(|line| json!({ "node": line.node.0, "line": line.text }));
+            return Ok(Outcome::new(data.collect()));
+        }
+        print(printer, &lines)?;
+        if args.follow {
+            follow(printer, args, &mut files).await?;
+        }
+        Ok(Outcome::printed())
+    })
+}
+
+/// The new lines of all files, merged by time.
+pub fn read_all<'a>(files: impl IntoIterator<Item = &'a mut LogFile>) -> Vec<Line> {
+    let mut lines: Vec<Line> = files.into_iter().flat_map(LogFile::read).collect();
+    lines.sort_by(|one, other| one.time().cmp(other.time()));
+    lines
+}
+
+/// Prints new lines until Ctrl-C.
+async fn follow(printer: &Printer, args: &Args, files: &mut [LogFile]) -> Result<(), Failure> {
+    let mut polls = tokio::time::interval(POLL_EVERY);
+    let interrupt = tokio::signal::ctrl_c();
+    tokio::pin!(interrupt);
+    loop {
+        tokio::select! {
+            _ = polls.tick() => {}
+            _ = &mut interrupt => return Ok(()),
+        }
+        let mut lines = read_all(files.iter_mut());
+        lines.retain(|line| args.selects(line, None));
+        print(printer, &lines)?;
+    }
+}
+
+fn print(printer: &Printer, lines: &[Line]) -> Result<(), Failure> {
+    lines
+        .iter()
+        .try_for_each(|line| printer.line(line.show(printer.stdout)))
+}
+
+impl Args {
+    /// Whether a line passes all filters. Timestamps have the same format, so they compare as text.
+    fn selects(&self, line: &Line, earliest: Option<&str>) -> bool {
+        let late_enough = earliest.is_none_or(|earliest| line.time() >= earliest);
+        let matches = self
+            .grep
+            .as_ref()
+            .is_none_or(|grep| grep.is_match(&line.text));
+        late_enough && matches && (!self.errors || is_error(&line.text))
+    }
+}

@@ -1,0 +1,141 @@
+//! `metrics`: summarizes the nodes' Prometheus metrics, or writes configuration files for
+//! Prometheus and Grafana.
+
+mod dashboard;
+mod digest;
+mod export;
+mod histogram;
+#[cfg(test)]
+pub mod samples;
+mod scrape;
+mod tables;
+mod watch;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
+use crate::cli::context::duration::millis;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::model::{NodeId, NodePorts, parse_duration, show_duration};
+use crate::supervisor::Selector;
+
+#[cfg(test)]
+pub use digest::{Latency, digest};
+pub use digest::{LatencyScope, NodeFigures, OperationFigures};
+pub use histogram::Quantile;
+pub use watch::NodeDigest;
+
+/// Maximum of `--over`. Prometheus, which `--export` configures, is better for longer measurements.
+const LONGEST: Duration = Duration::from_mins(10);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev metrics leader --over 10s",
+    after_long_help = "\
+SEL: 2 or node-2, 1,3, leader, leader:TOPIC/PARTITION, follower, any, minority, majority, all
+
+Every node is scraped eleven times during --over. Rates are averages over that time. Latencies
+come from histograms, so they are as exact as the buckets. Fetch latencies include the time that
+consumers wait for records. A star marks a latency since the node's start, because there was no
+request during --over.
+
+With --export, nothing is scraped. DIR gets prometheus.yml with the cluster's targets,
+grafana/chronik-dev.json to import, and a README. Files that chronik-dev did not write, or that
+were changed, are never overwritten.
+
+Exit codes:
+  0    ok, even if some nodes do not answer
+  2    usage error
+  5    another file exists at the place of an export file, or a file cannot be written
+  6    no such cluster, or not running
+  130  interrupted
+
+Example:
+  chronik-dev metrics --export monitoring"
+)]
+pub struct Args {
+    /// Nodes to measure [default: all]
+    #[arg(value_name = "SEL")]
+    select: Option<Selector>,
+    /// Time to measure
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_over, conflicts_with = "export")]
+    over: Duration,
+    /// Write the Prometheus and Grafana configuration to this directory
+    #[arg(long, value_name = "DIR")]
+    export: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+fn parse_over(text: &str) -> Result<Duration, String> {
+    let over = parse_duration(text).map_err(|error| error.to_string())?;
+    if over.is_zero() || over > LONGEST {
+        return Err("expected 1ms to 10m".to_owned());
+    }
+    Ok(over)
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let cluster = args.cluster.choose(printer);
+    let spec = cluster.spec_of_own_engine("metrics")?;
+    block_on(async {
+        if args.export.is_none() {
+            // If the cluster is stopped, `connect` returns a better error than "no node answers".
+            cluster.connect().await?;
+        }
+        let nodes = cluster
+            .nodes(&spec, args.select.as_ref())
+            .await?
+            .into_iter();
+        let nodes: Vec<(NodeId, NodePorts)> =
+            nodes.map(|node| (node, spec.ports.of(node))).collect();
+        if let Some(directory) = &args.export {
+            return export::run(directory, &spec.name, &nodes);
+        }
+        let watched = tokio::select! {
+            watched = watch::watch(&nodes, args.over) => watched,
+            _interrupt = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
+        };
+        conclude(printer, args.over, (&cluster, &watched))
+    })
+}
+
+fn conclude(
+    printer: &Printer,
+    over: Duration,
+    (cluster, nodes): (&Cluster, &[NodeDigest]),
+) -> CommandResult {
+    let name = cluster.name.as_str();
+    let data = json!({
+        "cluster": name,
+        "window_ms": millis(over),
+        "nodes": nodes.iter().map(tables::json).collect::<Vec<_>>(),
+    });
+    if nodes.iter().all(|node| node.figures.is_err()) {
+        let message = format!("no node of cluster {name:?} answered on its metrics port");
+        let failure = Failure::new(Exit::NoCluster, "NO_ANSWER", message).with_data(data);
+        let failure = failure
+            .hint(cluster.command("status"))
+            .hint(cluster.command("start all"));
+        return Err(nodes.iter().fold(failure, |failure, node| {
+            let reason = node.figures.as_ref().err();
+            failure.fact(format!("{}: {}", node.node, reason.map_or("", |r| r)))
+        }));
+    }
+    let silent = nodes.iter().filter_map(|node| {
+        let reason = node.figures.as_ref().err()?;
+        Some(format!(
+            "{} did not answer on its metrics port: {reason}",
+            node.node
+        ))
+    });
+    let headline = format!("cluster {name}, over {}", show_duration(over));
+    Ok(Outcome::new(data)
+        .with_warnings(silent.collect())
+        .with_text(tables::text(&headline, nodes, printer.stdout)))
+}

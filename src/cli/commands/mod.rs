@@ -1,0 +1,29 @@
+//! One module for each command: its arguments, and a function `run`.
+
+pub mod bench;
+pub mod completions;
+pub mod consume;
+pub mod doctor;
+pub mod down;
+pub mod engine;
+pub mod env;
+pub mod faults;
+pub mod logs;
+pub mod ls;
+pub mod metrics;
+pub mod net;
+pub mod node;
+pub mod nodes;
+pub mod ports;
+pub mod produce;
+pub mod repair;
+pub mod run;
+pub mod scenario;
+pub mod search;
+pub mod status;
+pub mod supervise;
+pub mod topic;
+pub mod ui;
+pub mod up;
+pub mod verdict;
+pub mod verify;

@@ -1,0 +1,110 @@
+//! The arguments of faults between clients and nodes.
+
+use crate::cli::context::cluster::Cluster;
+use crate::cli::output::outcome::Failure;
+use crate::client::ErrorCode;
+use crate::supervisor::{ClientEffect, ClientFault, FaultApi, RequestFilter, Selector};
+
+/// Kafka's error codes are below this.
+const ERROR_CODES: i16 = 256;
+
+pub struct ClientEnds {
+    client: Option<String>,
+    /// A node selector.
+    nodes: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct RequestArgs {
+    /// The kind of request
+    #[arg(value_name = "API", ignore_case = true)]
+    api: FaultApi,
+    /// Only for this topic
+    #[arg(long, value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Only for this client id or group
+    #[arg(long, value_name = "NAME")]
+    client: Option<String>,
+    /// Remove the fault after this many requests
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    count: Option<u32>,
+}
+
+impl RequestArgs {
+    pub fn parse(&self) -> Result<(ClientEnds, RequestFilter), Failure> {
+        if self.topic.is_some() && !self.api.has_topics() {
+            return Err(
+                Failure::usage(format!("{} requests have no topic", self.api))
+                    .hint("leave out --topic"),
+            );
+        }
+        let ends = ClientEnds {
+            client: self.client.clone(),
+            nodes: Selector::All.to_string(),
+        };
+        Ok((
+            ends,
+            RequestFilter {
+                api: self.api,
+                topic: self.topic.clone(),
+                count: self.count,
+            },
+        ))
+    }
+}
+
+impl ClientEnds {
+    /// `None` unless one of the two ends is `client` or `client:NAME`.
+    pub fn parse(ends: &str, separator: &str) -> Option<Self> {
+        let (client, nodes) = if ends.starts_with("client") {
+            ends.rsplit_once(separator)?
+        } else {
+            ends.split_once(separator)
+                .map(|(nodes, client)| (client, nodes))?
+        };
+        let client = match client {
+            "client" => None,
+            named => Some(named.strip_prefix("client:")?.to_owned()),
+        };
+        Some(Self {
+            client,
+            nodes: nodes.to_owned(),
+        })
+    }
+
+    /// A role such as `leader` means the node that has it now.
+    pub async fn resolve(
+        self,
+        cluster: &Cluster,
+        effect: ClientEffect,
+    ) -> Result<ClientFault, Failure> {
+        let nodes = match self
+            .nodes
+            .parse::<Selector>()
+            .map_err(|error| Failure::usage(error.to_string()))?
+        {
+            Selector::All => None,
+            some => Some(cluster.nodes(&cluster.spec()?, Some(&some)).await?),
+        };
+        Ok(ClientFault {
+            client: self.client,
+            nodes,
+            effect,
+        })
+    }
+}
+
+pub fn error_code(text: &str) -> Result<i16, String> {
+    let wanted = text.to_uppercase();
+    let known = || (-1..ERROR_CODES).filter_map(ErrorCode::of);
+    let found = known().find(|code| code.name() == wanted || code.0.to_string() == wanted);
+    found.map(|code| code.0).ok_or_else(|| {
+        let names: Vec<String> = known().map(ErrorCode::name).collect();
+        let similar =
+            crate::cli::output::render::similar(&wanted, names.iter().map(String::as_str));
+        format!(
+            "expected a Kafka error such as {}",
+            similar.unwrap_or("NOT_ENOUGH_REPLICAS")
+        )
+    })
+}

@@ -1,0 +1,392 @@
+//! `net`: injects network faults, and heals them.
+
+mod clients;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::cli::context::cluster::ClusterNameArgs;
+use crate::cli::context::duration::lasting;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render;
+use crate::model::{DurationError, NodeId, parse_duration, show_duration};
+use crate::supervisor::{ClientEffect, Fault};
+use clients::{ClientEnds, RequestArgs};
+
+/// Long help of the commands that inject a fault. Only the example differs.
+macro_rules! long {
+    ($example:literal) => {
+        concat!(
+            "\
+Exit codes:
+  0  done
+  2  no such node, or an invalid fault
+  5  the cluster runs without relays, or without --client-links
+  6  no such cluster, or not running
+
+Example:
+  chronik-dev ",
+            $example
+        )
+    };
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev net partition 1 2,3 --for 30s",
+    after_long_help = "\
+Exit codes:
+  0  done
+  2  no such node, or an invalid fault
+  5  the cluster runs without relays, or without --client-links
+  6  no such cluster, or not running
+
+Examples:
+  chronik-dev net partition 1 2,3 --for 30s
+  chronik-dev net cut 1..2
+  chronik-dev net slow 1=3 200ms
+  chronik-dev net slow client=leader 200ms
+  chronik-dev net cut client:billing..2
+  chronik-dev net reset client=all --for 1s
+  chronik-dev net lose-response produce
+  chronik-dev net fail produce NOT_ENOUGH_REPLICAS --topic orders --count 5
+  chronik-dev net heal"
+)]
+pub struct Args {
+    #[command(subcommand)]
+    what: NetCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum NetCommand {
+    /// Separate groups of nodes from each other
+    #[command(after_help = "Example:\n  chronik-dev net partition 1,2 3", after_long_help = long!("net partition 1,2 3 --for 30s"))]
+    Partition {
+        /// Groups of nodes, such as 1,2 3; a node in no group is isolated
+        #[arg(value_name = "GROUP", required = true)]
+        groups: Vec<String>,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Drop all traffic in one direction
+    #[command(after_help = "Example:\n  chronik-dev net cut 1..2", after_long_help = long!("net cut 1..2 --for 30s"))]
+    Cut {
+        /// Sender and receiver: 1..2, client..leader, or client:NAME..2 for a client id or group
+        #[arg(value_name = "A..B")]
+        ends: String,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Delay traffic in both directions
+    #[command(after_help = "Example:\n  chronik-dev net slow 1=2 200ms", after_long_help = long!("net slow 1=2 200ms --for 30s"))]
+    Slow {
+        /// The two ends: 1=2, client=leader, or client:NAME=all for a client id or group
+        #[arg(value_name = "A=B")]
+        ends: String,
+        /// Delay in each direction, such as 200ms
+        #[arg(value_name = "DELAY")]
+        delay: String,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Reset existing and new connections
+    #[command(after_help = "Example:\n  chronik-dev net reset client=all --for 1s", after_long_help = long!("net reset client=all --for 1s"))]
+    Reset {
+        /// The two ends: 1=2, client=leader, or client:NAME=all for a client id or group
+        #[arg(value_name = "A=B")]
+        ends: String,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Execute a request, and reset the connection instead of the response; once by default
+    #[command(after_help = "Example:\n  chronik-dev net lose-response produce", after_long_help = long!("net lose-response produce"))]
+    LoseResponse {
+        #[command(flatten)]
+        requests: RequestArgs,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Answer requests with an error
+    #[command(after_help = "Example:\n  chronik-dev net fail produce NOT_ENOUGH_REPLICAS --count 5", after_long_help = long!("net fail produce NOT_ENOUGH_REPLICAS --count 5"))]
+    Fail {
+        #[command(flatten)]
+        requests: RequestArgs,
+        /// Kafka's name or number of the error
+        #[arg(value_name = "ERROR", value_parser = clients::error_code, allow_negative_numbers = true)]
+        error: i16,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Remove all link faults
+    #[command(
+        after_help = "Example:\n  chronik-dev net heal",
+        after_long_help = "\
+Exit codes:
+  0  done
+  2  usage error
+  5  the cluster runs without relays, or without --client-links
+  6  no such cluster, or not running
+
+Example:
+  chronik-dev net heal --cluster orders"
+    )]
+    Heal {
+        #[command(flatten)]
+        cluster: ClusterNameArgs,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Common {
+    /// Remove the fault after this time
+    #[arg(long = "for", value_name = "TIME", value_parser = lasting)]
+    lasting: Option<Duration>,
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+enum RequestedFault {
+    Nodes(Fault),
+    Clients(ClientEnds, ClientEffect),
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let (fault, common) = match &args.what {
+        NetCommand::Partition { groups, common } => {
+            (partition(groups).map(RequestedFault::Nodes), common)
+        }
+        NetCommand::Cut { ends, common } => {
+            let effect = if ends.starts_with("client") {
+                ClientEffect::CutRequests
+            } else {
+                ClientEffect::CutResponses
+            };
+            (
+                either(ClientEnds::parse(ends, ".."), effect, cut(ends)),
+                common,
+            )
+        }
+        NetCommand::Slow {
+            ends,
+            delay,
+            common,
+        } => {
+            let effect = parse_duration(delay)
+                .map(ClientEffect::Slow)
+                .map_err(FaultSyntaxError::from);
+            (
+                effect.and_then(|effect| {
+                    either(ClientEnds::parse(ends, "="), effect, slow(ends, delay))
+                }),
+                common,
+            )
+        }
+        NetCommand::Reset { ends, common } => {
+            let nodes = pair(ends).map(|(a, b)| Fault::Reset { a, b });
+            (
+                either(ClientEnds::parse(ends, "="), ClientEffect::Reset, nodes),
+                common,
+            )
+        }
+        NetCommand::LoseResponse { requests, common } => {
+            let (ends, mut filter) = requests.parse()?;
+            // Otherwise each retry would be lost, too.
+            filter.count = filter.count.or(common.lasting.is_none().then_some(1));
+            (
+                Ok(RequestedFault::Clients(
+                    ends,
+                    ClientEffect::LoseResponse(filter),
+                )),
+                common,
+            )
+        }
+        NetCommand::Fail {
+            requests,
+            error,
+            common,
+        } => {
+            let (ends, filter) = requests.parse()?;
+            (
+                Ok(RequestedFault::Clients(
+                    ends,
+                    ClientEffect::Fail(filter, *error),
+                )),
+                common,
+            )
+        }
+        NetCommand::Heal { cluster } => return heal(printer, cluster),
+    };
+    let fault = fault.map_err(|error| {
+        Failure::usage(error.to_string()).hint("chronik-dev net --help shows examples")
+    })?;
+    block_on(inject(printer, fault, common))
+}
+
+/// The fault for clients if one end names them, or else the fault between two nodes.
+fn either(
+    ends: Option<ClientEnds>,
+    effect: ClientEffect,
+    nodes: Result<Fault, FaultSyntaxError>,
+) -> Result<RequestedFault, FaultSyntaxError> {
+    match ends {
+        Some(ends) => Ok(RequestedFault::Clients(ends, effect)),
+        None => nodes.map(RequestedFault::Nodes),
+    }
+}
+
+async fn inject(printer: &Printer, fault: RequestedFault, common: &Common) -> CommandResult {
+    let cluster = common.cluster.choose(printer);
+    let handle = cluster.connect().await?;
+    let text = match fault {
+        RequestedFault::Nodes(fault) => {
+            handle.break_links(fault.clone(), common.lasting).await?;
+            fault.to_string()
+        }
+        RequestedFault::Clients(ends, effect) => {
+            let fault = ends.resolve(&cluster, effect).await?;
+            handle
+                .break_client_links(fault.clone(), common.lasting)
+                .await?;
+            fault.to_string()
+        }
+    };
+    let faults = handle.status().await?.faults;
+    let ends = common.lasting.map_or_else(
+        || format!("until {}", cluster.command("net heal")),
+        |lasting| format!("for {}", show_duration(lasting)),
+    );
+    let data = json!({ "fault": text, "faults": render::to_json(&faults) });
+    Ok(Outcome::new(data).with_text(format!("{text} {ends}")))
+}
+
+fn heal(printer: &Printer, cluster: &ClusterNameArgs) -> CommandResult {
+    block_on(async {
+        let handle = cluster.choose(printer).connect().await?;
+        handle.heal().await?;
+        let faults = handle.status().await?.faults;
+        let data = json!({ "faults": render::to_json(&faults) });
+        Ok(Outcome::new(data).with_text("all links are healed"))
+    })
+}
+
+/// A syntax error in an argument. [`Fault::check`] later checks whether the nodes exist.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FaultSyntaxError {
+    /// The text is not a node id. Node ids start at 1.
+    #[error("{0:?} is not a node: expected a number such as 2, or node-2")]
+    Node(String),
+    #[error("no groups given: expected groups such as: partition 1,2 3")]
+    NoGroups,
+    #[error("{0:?}: expected FROM..TO, such as 1..3")]
+    Cut(String),
+    #[error("{0:?}: expected A=B, such as 1=2")]
+    Pair(String),
+    #[error(transparent)]
+    Duration(#[from] DurationError),
+}
+
+/// Parses groups such as `1,2` and `3`. Nodes in different groups cannot reach each other.
+pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<Fault, FaultSyntaxError> {
+    if groups.is_empty() {
+        return Err(FaultSyntaxError::NoGroups);
+    }
+    let parsed: Result<Vec<_>, _> = groups.iter().map(|text| group(text.as_ref())).collect();
+    Ok(Fault::Partition(parsed?))
+}
+
+/// Parses `1..3`: all bytes from node 1 to node 3 are dropped.
+pub fn cut(ends: &str) -> Result<Fault, FaultSyntaxError> {
+    let wrong = || FaultSyntaxError::Cut(ends.to_owned());
+    let (from, to) = ends.split_once("..").ok_or_else(wrong)?;
+    Ok(Fault::Cut {
+        from: node(from)?,
+        to: node(to)?,
+    })
+}
+
+/// Parses `1=2` and `200ms`: all bytes between nodes 1 and 2 are delayed.
+pub fn slow(ends: &str, delay: &str) -> Result<Fault, FaultSyntaxError> {
+    let ((a, b), delay) = (pair(ends)?, parse_duration(delay)?);
+    Ok(Fault::Slow { a, b, delay })
+}
+
+fn pair(ends: &str) -> Result<(NodeId, NodeId), FaultSyntaxError> {
+    let wrong = || FaultSyntaxError::Pair(ends.to_owned());
+    let (a, b) = ends.split_once('=').ok_or_else(wrong)?;
+    Ok((node(a)?, node(b)?))
+}
+
+fn group(text: &str) -> Result<BTreeSet<NodeId>, FaultSyntaxError> {
+    text.split(',').map(node).collect()
+}
+
+fn node(text: &str) -> Result<NodeId, FaultSyntaxError> {
+    let wrong = || FaultSyntaxError::Node(text.to_owned());
+    let id: NodeId = text.parse().map_err(|_| wrong())?;
+    if id.0 == 0 || text.contains('+') {
+        return Err(wrong());
+    }
+    Ok(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_are_read() {
+        let fault = partition(&["1,node-2", "3"]).unwrap();
+        assert_eq!(fault.to_string(), "partition node-1,node-2 | node-3");
+        assert_eq!(partition::<&str>(&[]), Err(FaultSyntaxError::NoGroups));
+        for text in [
+            "",
+            "1,",
+            "0",
+            "+1",
+            "x",
+            "1;2",
+            "node-",
+            "99999999999999999999999",
+        ] {
+            assert!(
+                matches!(partition(&[text]), Err(FaultSyntaxError::Node(_))),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn cuts_are_read() {
+        let expected = Fault::Cut {
+            from: NodeId(1),
+            to: NodeId(3),
+        };
+        assert_eq!(cut("1..3"), Ok(expected.clone()));
+        assert_eq!(cut("node-1..node-3"), Ok(expected));
+        assert_eq!(cut("1-3"), Err(FaultSyntaxError::Cut("1-3".into())));
+        assert!(matches!(cut("1...3"), Err(FaultSyntaxError::Node(_))));
+    }
+
+    #[test]
+    fn slow_links_are_read() {
+        let expected = Fault::Slow {
+            a: NodeId(1),
+            b: NodeId(2),
+            delay: Duration::from_millis(200),
+        };
+        assert_eq!(slow("1=2", "200ms"), Ok(expected));
+        assert!(matches!(
+            slow("1..2", "200ms"),
+            Err(FaultSyntaxError::Pair(_))
+        ));
+        let error = slow("1=2", "200x").unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "200x: expected a duration such as 200ms, 10s, 1m30s or 2h"
+        );
+    }
+}

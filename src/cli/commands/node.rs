@@ -1,0 +1,59 @@
+//! `node --spec FILE`: runs one node in the foreground. All other commands use nodes only as
+//! separate processes, so only this file may import `crate::node`.
+
+use std::path::PathBuf;
+
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::model::{NodeExit, NodeSpec, unseal};
+use crate::node;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev node --spec ~/.local/share/chronik-dev/clusters/dev/node-1/node.json",
+    after_long_help = "\
+The supervisor runs this command. To run node 2 in a debugger, stop it with chronik-dev stop 2,
+then run this command with --by-hand and the spec file of node 2. The log goes to stderr, and
+Ctrl-C stops the node.
+
+Exit codes:
+  0   stopped as requested
+  2   invalid spec file
+  5   a port, the data directory or another precondition
+  9   the disk failed or data is damaged
+  70  bug in chronik-dev
+
+Example:
+  chronik-dev node --spec ~/.local/share/chronik-dev/clusters/dev/node-1/node.json"
+)]
+pub struct Args {
+    /// Spec file of the node
+    #[arg(long, value_name = "FILE")]
+    spec: PathBuf,
+    /// Run without a supervisor
+    #[arg(long)]
+    by_hand: bool,
+}
+
+pub fn run(_: &Printer, args: &Args) -> CommandResult {
+    let path = args.spec.display();
+    let text = std::fs::read_to_string(&args.spec)
+        .map_err(|source| wrong_spec(format!("cannot read {path}: {source}")))?;
+    let mut spec: NodeSpec =
+        unseal(&text).map_err(|error| wrong_spec(format!("{path}: {error}")))?;
+    if args.by_hand {
+        spec.parent_pid = None;
+    }
+    let exit = node::run(&spec);
+    let outcome = Outcome::printed();
+    Ok(match exit {
+        NodeExit::Left => outcome,
+        other => outcome.with_exit(Exit::Child(other.code())),
+    })
+}
+
+fn wrong_spec(message: String) -> Failure {
+    Failure::usage(message)
+        .hint("chronik-dev up writes the spec of each node to node-N/node.json in the cluster directory")
+        .hint("chronik-dev ls shows the cluster directories")
+}

@@ -1,0 +1,224 @@
+//! The commands `kill`, `stop`, `start`, `restart`, `pause` and `resume`.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde_json::json;
+
+use crate::cli::context::cluster::ClusterNameArgs;
+use crate::cli::context::duration::lasting;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::supervisor::{ActionResult, NodeAction, Selector};
+
+/// Text below the options in a command's help.
+pub struct Help {
+    pub short: &'static str,
+    /// Selectors, exit codes and an example.
+    pub long: &'static str,
+}
+
+/// Help of a command in this file. Only the example differs between the commands.
+macro_rules! help {
+    ($example:literal) => {
+        Help {
+            short: concat!("Example:\n  chronik-dev ", $example),
+            long: concat!(
+                "\
+SEL: 2 or node-2, 1,3, leader, leader:TOPIC/PARTITION, follower, any, minority, majority, all
+
+Exit codes:
+  0  done
+  2  no such node
+  3  not done in time
+  4  a node exited while starting
+  5  SEL matches no node, or a node that must be resumed first
+  6  no such cluster, or not running
+
+Example:
+  chronik-dev ",
+                $example
+            ),
+        }
+    };
+}
+
+pub const KILL: Help = help!("kill leader:orders/0 --for 10s");
+pub const STOP: Help = help!("stop leader");
+pub const START: Help = help!("start all");
+pub const RESTART: Help = help!("restart all");
+pub const PAUSE: Help = help!("pause follower --for 10s");
+pub const RESUME: Help = help!("resume all");
+
+/// Arguments of `stop` and `pause`.
+#[derive(Debug, clap::Args)]
+pub struct TimedArgs {
+    /// Nodes, such as 2, leader or all
+    #[arg(value_name = "SEL")]
+    select: Selector,
+    /// Revert the action after this time
+    #[arg(long = "for", value_name = "TIME", value_parser = lasting)]
+    lasting: Option<Duration>,
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct KillArgs {
+    #[command(flatten)]
+    timed: TimedArgs,
+    /// Signal to send, by number or name [default: KILL]
+    #[arg(long, value_name = "N", value_parser = signal)]
+    signal: Option<i32>,
+}
+
+/// Arguments of `start`, `restart` and `resume`.
+#[derive(Debug, clap::Args)]
+pub struct UntimedArgs {
+    /// Nodes, such as 2, leader or all
+    #[arg(value_name = "SEL")]
+    select: Selector,
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+/// Parses `9`, `SIGKILL` or `KILL`.
+fn signal(text: &str) -> Result<i32, String> {
+    if let Ok(number) = text.parse() {
+        return Ok(number);
+    }
+    let upper = text.to_uppercase();
+    let name = if upper.starts_with("SIG") {
+        upper
+    } else {
+        format!("SIG{upper}")
+    };
+    let signal = Signal::from_str(&name).map_err(|_| format!("there is no signal {text:?}"))?;
+    Ok(signal as i32)
+}
+
+/// The action of `kill`: SIGKILL or `signal`. Signals that pause or resume a process are rejected,
+/// because the commands `pause` and `resume` send them.
+fn kill_action(signal: Option<i32>) -> Result<NodeAction, Failure> {
+    let Some(number) = signal else {
+        return Ok(NodeAction::Kill);
+    };
+    match Signal::try_from(number) {
+        Ok(Signal::SIGKILL) => Ok(NodeAction::Kill),
+        Ok(
+            Signal::SIGSTOP | Signal::SIGTSTP | Signal::SIGTTIN | Signal::SIGTTOU | Signal::SIGCONT,
+        ) => {
+            let message = format!("kill cannot send signal {number}");
+            let hint = "use chronik-dev pause SEL or chronik-dev resume SEL";
+            Err(Failure::usage(message).hint(hint))
+        }
+        Ok(_) => Ok(NodeAction::Signal(number)),
+        Err(_) => {
+            let hint = "use a number such as 15, or a name such as TERM";
+            Err(Failure::usage(format!("there is no signal {number}")).hint(hint))
+        }
+    }
+}
+
+pub fn kill(printer: &Printer, args: &KillArgs) -> CommandResult {
+    run_timed(printer, kill_action(args.signal)?, &args.timed)
+}
+
+/// Runs `kill`, `stop` or `pause`.
+pub fn run_timed(printer: &Printer, action: NodeAction, args: &TimedArgs) -> CommandResult {
+    act(printer, action, (&args.cluster, &args.select, args.lasting))
+}
+
+/// Runs `start`, `restart` or `resume`.
+pub fn run_untimed(printer: &Printer, action: NodeAction, args: &UntimedArgs) -> CommandResult {
+    act(printer, action, (&args.cluster, &args.select, None))
+}
+
+fn act(
+    printer: &Printer,
+    action: NodeAction,
+    (cluster, select, lasting): (&ClusterNameArgs, &Selector, Option<Duration>),
+) -> CommandResult {
+    block_on(async {
+        let handle = cluster.choose(printer).connect().await?;
+        let starts = matches!(action, NodeAction::Start | NodeAction::Restart);
+        let loss = handle.dir().loss_of_all_data().filter(|_| starts);
+        let mut acted = handle.act(action, select.clone(), lasting).await?;
+        acted.warnings.extend(loss);
+        let text = text(action, &acted);
+        let data = json!({
+            "nodes": acted.nodes,
+            "took_ms": acted.took_ms,
+            "old_leader": acted.old_leader,
+            "new_leader": acted.new_leader,
+            "election_ms": acted.election_ms,
+        });
+        Ok(Outcome::new(data)
+            .with_text(text)
+            .with_warnings(acted.warnings))
+    })
+}
+
+/// Describes the result of an action in one line.
+pub fn text(action: NodeAction, acted: &ActionResult) -> String {
+    if acted.nodes.is_empty() {
+        return format!("nothing to {action}");
+    }
+    let done = match action {
+        NodeAction::Signal(number) if !action.ends_process() => {
+            format!("sent signal {number} to")
+        }
+        NodeAction::Kill | NodeAction::Signal(_) => "killed".into(),
+        NodeAction::Stop => "stopped".into(),
+        NodeAction::Start => "started".into(),
+        NodeAction::Restart => "restarted".into(),
+        NodeAction::Pause => "paused".into(),
+        NodeAction::Resume => "resumed".into(),
+    };
+    let names: Vec<String> = acted.nodes.iter().map(ToString::to_string).collect();
+    let names = names.join(", ");
+    let leader = match (&acted.old_leader, &acted.new_leader, acted.election_ms) {
+        (Some(old), Some(new), Some(ms)) => format!("; leader {old} -> {new} in {ms:.1} ms"),
+        _ => String::new(),
+    };
+    format!("{done} {names} in {:.1} ms{leader}", acted.took_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signals_have_numbers_and_names() {
+        assert_eq!(signal("9"), Ok(9));
+        assert_eq!(signal("SIGTERM"), Ok(15));
+        assert_eq!(signal("term"), Ok(15));
+        assert!(signal("nope").is_err());
+    }
+
+    #[test]
+    fn an_election_is_told_in_one_line() {
+        let acted = ActionResult {
+            nodes: vec![crate::model::NodeId(1)],
+            took_ms: 3.25,
+            old_leader: Some("node-1".into()),
+            new_leader: Some("node-2".into()),
+            election_ms: Some(31.0),
+            warnings: Vec::new(),
+        };
+        assert_eq!(
+            text(NodeAction::Kill, &acted),
+            "killed node-1 in 3.2 ms; leader node-1 -> node-2 in 31.0 ms"
+        );
+        assert!(text(NodeAction::Signal(12), &acted).starts_with("killed node-1"));
+        let window_changed = text(NodeAction::Signal(28), &acted);
+        assert!(window_changed.starts_with("sent signal 28 to node-1"));
+        let idle = ActionResult {
+            nodes: Vec::new(),
+            ..acted
+        };
+        assert_eq!(text(NodeAction::Resume, &idle), "nothing to resume");
+    }
+}

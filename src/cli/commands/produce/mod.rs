@@ -1,0 +1,468 @@
+//! `produce TOPIC`: sends the lines of stdin, or generated records.
+
+mod input;
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use clap::builder::NonEmptyStringValueParser;
+use serde_json::{Value, json};
+
+use super::bench::acks_words;
+use crate::cli::context::duration::millis;
+use crate::cli::context::runtime::block_on;
+use crate::cli::context::target::{Target, TargetArgs, no_leader};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::counted;
+use crate::client::producer::{
+    Acked, Acks, AttemptError, Failed, Idempotence, NewRecord, OpenError, Producer, ProducerEvent,
+    ProducerSettings, PushError,
+};
+use crate::client::{
+    CallError, ClientError, ErrorCode, LeaderlessPartition, bootstrap, partitioner,
+};
+use input::{Line, MAX_LINE, Source};
+
+/// Topic setting: the maximum size of a batch.
+const MAX_BYTES: &str = "max.message.bytes";
+/// Minimum time between two error messages on stderr. During an outage, attempts fail every few
+/// milliseconds.
+const MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout of an attempt to reach a broker. After a failed attempt, the user gets a message.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to retry if no broker accepts connections.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to retry while the brokers have no majority. The producer retries a batch for the same
+/// time.
+const GIVE_UP_AFTER: Duration = Duration::from_mins(1);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  echo 'alice:hello' | chronik-dev produce orders --key-separator :",
+    after_long_help = "Records with a key go to the same partition as with Kafka's own clients, records without a key to all partitions in turn. \
+Each batch is retried for up to a minute. With --acks all, the producer is idempotent. \
+A batch that is too large for the topic is split. A single record that is too large ends the command.\n\n\
+Exit codes:\n  0    all records were acked\n  1    some records were not acked\n  2    usage error\n  5    no such topic or partition\n  6    no such cluster, or not running\n  130  interrupted\n\n\
+Example:\n  chronik-dev produce orders --count 1000 --size 512"
+)]
+pub struct Args {
+    /// Topic name; the topic must exist
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    topic: String,
+    /// Separator of key and value in a line; without it, records have no key
+    #[arg(long, value_name = "TEXT", conflicts_with = "count")]
+    key_separator: Option<String>,
+    /// Send all records to this partition
+    #[arg(long, value_name = "N")]
+    partition: Option<u32>,
+    /// Required acknowledgements
+    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_words())]
+    acks: Acks,
+    /// Send this number of generated records instead of stdin
+    #[arg(long, value_name = "N")]
+    count: Option<u64>,
+    /// Size of each generated record in bytes
+    #[arg(long, value_name = "BYTES", default_value_t = 100, requires = "count", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    size: u32,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    block_on(async {
+        let target = args.target.resolve(printer).await?;
+        let sent = send(printer, args, &target).await;
+        target.suggest_topic(&args.topic, sent).await
+    })
+}
+
+async fn send(printer: &Printer, args: &Args, target: &Target) -> CommandResult {
+    let producer = open(printer, args, target).await?;
+    let sending = ProduceRun::new(args, producer);
+    let mut sending = sending.map_err(|message| target.no_partition(&args.topic, message))?;
+    let source = Source::of(args.count, args.size as usize);
+    tokio::select! {
+        sent = sending.run(printer, args, (target, source)) => sent?,
+        _interrupt = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
+    }
+    let limit = sending.limit(args, target).await;
+    sending.conclude(printer, args, (target, limit))
+}
+
+/// Opens a producer. Retries while the brokers do not answer or have no majority, because only a
+/// majority can allocate a producer id.
+async fn open(printer: &Printer, args: &Args, target: &Target) -> Result<Producer, Failure> {
+    let (begun, settings) = (Instant::now(), settings(args, target));
+    loop {
+        let error = match Producer::open(settings.clone(), ANSWER_TIMEOUT).await {
+            Ok(producer) => return Ok(producer),
+            Err(error) => error,
+        };
+        let wait_limit = match &error {
+            OpenError::NoIdentity(source) if source.is_retriable() => GIVE_UP_AFTER,
+            OpenError::Unreachable(source) if is_silent(source) => GIVE_UP_AFTER,
+            OpenError::Unreachable(_) if !target.is_stopped() => UNREACHABLE_TIMEOUT,
+            _ => Duration::ZERO,
+        };
+        if begun.elapsed() >= wait_limit {
+            return Err(unopened(args, target, error));
+        }
+        printer.say(format!("{error}; retrying"));
+    }
+}
+
+/// Whether a broker accepts connections but does not respond, as nodes without a majority do.
+fn is_silent(error: &CallError) -> bool {
+    !matches!(error, CallError::Client(ClientError::Refused { .. }))
+}
+
+fn unopened(args: &Args, target: &Target, error: OpenError) -> Failure {
+    match error {
+        OpenError::NoTopic(topic) => target.no_topic(&topic),
+        OpenError::NoIdentity(source) if !source.is_retriable() => {
+            target.refused("start a producer", &source)
+        }
+        OpenError::Unreachable(source) if !is_silent(&source) => target.silent(&[source]),
+        OpenError::NoIdentity(source) | OpenError::Unreachable(source) => {
+            let message = format!(
+                "no majority of the brokers answers: no message was sent to topic {:?}",
+                args.topic
+            );
+            Failure::new(Exit::Failed, "NOT_DELIVERED", message)
+                .fact(format!("caused by: {source}"))
+                .hint(target.status_hint())
+        }
+        other @ OpenError::NoBootstrap => {
+            Failure::new(Exit::NoCluster, "NOT_RUNNING", other.to_string())
+                .hint(target.status_hint())
+        }
+    }
+}
+
+fn settings(args: &Args, target: &Target) -> ProducerSettings {
+    let mut settings = ProducerSettings::new(target.brokers.clone(), args.topic.clone());
+    settings.acks = args.acks;
+    if args.acks == Acks::One {
+        settings.idempotence = Idempotence::Off;
+    }
+    settings
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Tally {
+    messages: u64,
+    first: Option<i64>,
+    last: Option<i64>,
+}
+
+struct ProduceRun {
+    producer: Producer,
+    started: Instant,
+    number: u64,
+    bytes: u64,
+    tallies: Vec<Tally>,
+    given_up: u64,
+    failed_attempts: u64,
+    last_trouble: Option<String>,
+    last_message_at: Option<Instant>,
+    /// Set when a record is too large. The command then reads no more input.
+    too_large: Option<TooLarge>,
+    /// The command ended because these partitions have no leader.
+    leaderless: Vec<LeaderlessPartition>,
+}
+
+/// A record that is too large, so retries do not help.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum TooLarge {
+    /// A line that is longer than [`MAX_LINE`].
+    Line { number: u64, bytes: u64 },
+    /// A record that exceeds the topic's `max.message.bytes`, even alone in a batch. `bytes` is the
+    /// size of that batch.
+    Record { partition: u32, bytes: usize },
+}
+
+impl ProduceRun {
+    /// Returns an error message if the topic does not have the partition of `--partition`.
+    fn new(args: &Args, producer: Producer) -> Result<Self, String> {
+        let partitions = producer.partitions();
+        if let Some(partition) = args.partition.filter(|partition| *partition >= partitions) {
+            let topic = &args.topic;
+            return Err(format!(
+                "topic {topic:?} has no partition {partition}; it has {partitions}, numbered from 0"
+            ));
+        }
+        Ok(Self {
+            tallies: vec![Tally::default(); partitions as usize],
+            producer,
+            started: Instant::now(),
+            number: 0,
+            bytes: 0,
+            given_up: 0,
+            failed_attempts: 0,
+            last_trouble: None,
+            last_message_at: None,
+            too_large: None,
+            leaderless: Vec::new(),
+        })
+    }
+
+    async fn run(
+        &mut self,
+        printer: &Printer,
+        args: &Args,
+        (target, mut source): (&Target, Source),
+    ) -> Result<(), Failure> {
+        let mut leaderless = pin!(target.leaderless(&args.topic));
+        let mut ended = false;
+        let mut held: Option<Vec<u8>> = None;
+        while !ended || held.is_some() || self.producer.is_busy() {
+            let busy = self.producer.is_busy();
+            let reading = !ended && held.is_none();
+            tokio::select! {
+                line = source.next(self.number), if reading => {
+                    let line = line.map_err(|error| Failure::system("cannot read stdin", &error))?;
+                    ended = line.is_none();
+                    held = line.and_then(|line| self.whole(line));
+                }
+                Some(event) = self.producer.next(), if busy => self.note(printer, event),
+                found = &mut leaderless, if busy => {
+                    if found.iter().any(|it| self.producer.is_waiting_for(it.partition)) {
+                        self.leaderless = found;
+                        return Ok(());
+                    }
+                    leaderless.set(target.leaderless(&args.topic));
+                }
+            }
+            if self.too_large.is_some() {
+                // Read no more input, but wait for the acks of the records before the one that is
+                // too large.
+                (ended, held) = (true, None);
+            }
+            if let Some(line) = held.take()
+                && !self.push(args, &line)?
+            {
+                held = Some(line);
+            }
+        }
+        Ok(())
+    }
+
+    fn whole(&mut self, line: Line) -> Option<Vec<u8>> {
+        match line {
+            Line::Whole(line) => Some(line),
+            Line::TooLong(bytes) => {
+                let number = self.number + 1;
+                self.too_large = Some(TooLarge::Line { number, bytes });
+                None
+            }
+        }
+    }
+
+    /// Returns `false` if the producer's buffer is full. The caller then retries after the next
+    /// event.
+    fn push(&mut self, args: &Args, line: &[u8]) -> Result<bool, Failure> {
+        let (key, value) = match &args.key_separator {
+            Some(separator) => split(line, separator.as_bytes()),
+            None => (None, line),
+        };
+        let partitions = self.producer.partitions();
+        let partition = match (args.partition, key) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => partitioner::of_key(key, partitions),
+            (None, None) => (self.number % u64::from(partitions)) as u32,
+        };
+        let value = Some(value);
+        match self
+            .producer
+            .push(partition, NewRecord { key, value }, Instant::now())
+        {
+            Ok(_number) => {
+                self.number += 1;
+                self.bytes += line.len() as u64;
+                Ok(true)
+            }
+            Err(PushError::Full) => Ok(false),
+            Err(error @ PushError::NoPartition(_)) => Err(Failure::usage(error.to_string())),
+        }
+    }
+
+    fn note(&mut self, printer: &Printer, event: ProducerEvent) {
+        match event {
+            ProducerEvent::Acked(ack) => self.note_ack(printer, &ack),
+            ProducerEvent::GaveUp(range) => self.given_up += u64::from(range.records),
+            ProducerEvent::Failed(failed) => self.note_failure(printer, &failed),
+            ProducerEvent::Unreachable(error) => self.trouble(printer, error.to_string()),
+            ProducerEvent::Moved { partition, leader } => {
+                printer.detail(format!("partition {partition}: trying {leader}"));
+            }
+        }
+    }
+
+    fn note_failure(&mut self, printer: &Printer, failed: &Failed) {
+        self.failed_attempts += 1;
+        let (partition, bytes) = (failed.range.partition, failed.bytes);
+        match (&failed.error, failed.range.records) {
+            (AttemptError::Code(code), 1) if code.is_too_large() => {
+                let large = TooLarge::Record { partition, bytes };
+                self.too_large.get_or_insert(large);
+            }
+            (AttemptError::Code(code), records) if code.is_too_large() => printer.detail(format!(
+                "partition {partition}: a batch of {records} records is too large ({bytes} bytes); \
+                 splitting it"
+            )),
+            // An earlier batch failed, and this error only follows from it. So it is printed with
+            // `--verbose` only, or as the cause if the producer gives up.
+            (AttemptError::Code(ErrorCode::OUT_OF_ORDER_SEQUENCE), _) => {
+                let trouble = format!("partition {partition}: {}", failed.error);
+                printer.detail(format!("{trouble}; retrying"));
+                self.last_trouble = Some(trouble);
+            }
+            (error, _) => self.trouble(printer, format!("partition {partition}: {error}")),
+        }
+    }
+
+    fn note_ack(&mut self, printer: &Printer, ack: &Acked) {
+        let tally = &mut self.tallies[ack.range.partition as usize];
+        tally.messages += u64::from(ack.range.records);
+        if let Some(base) = ack.base_offset {
+            tally.first = tally.first.or(Some(base));
+            tally.last = Some(base + i64::from(ack.range.records) - 1);
+        }
+        printer.detail(format!(
+            "partition {}: {} records acked by {}",
+            ack.range.partition, ack.range.records, ack.broker
+        ));
+    }
+
+    /// Prints a problem, at most once a second.
+    fn trouble(&mut self, printer: &Printer, trouble: String) {
+        if self
+            .last_message_at
+            .is_none_or(|at| at.elapsed() > MESSAGE_INTERVAL)
+        {
+            printer.say(format!("{trouble}; retrying"));
+            self.last_message_at = Some(Instant::now());
+        }
+        self.last_trouble = Some(trouble);
+    }
+
+    fn conclude(
+        self,
+        printer: &Printer,
+        args: &Args,
+        (target, limit): (&Target, Option<String>),
+    ) -> CommandResult {
+        let data = self.data(args);
+        if let Some(large) = self.too_large {
+            let acked = counted(self.acked(), "message");
+            return Err(large
+                .failure(&args.topic, limit.as_deref())
+                .fact(format!(
+                    "{acked} acked before it; later records were not sent"
+                ))
+                .with_data(data));
+        }
+        if self.given_up > 0 || !self.leaderless.is_empty() {
+            let (lost, of) = (self.number - self.acked(), self.number);
+            let message = format!(
+                "{lost} of {of} messages were not acked by topic {:?}",
+                args.topic
+            );
+            let failure = Failure::new(Exit::Failed, "NOT_DELIVERED", message).with_data(data);
+            if !self.leaderless.is_empty() {
+                let cause = no_leader(&self.leaderless);
+                return Err(failure
+                    .fact(format!("caused by: {cause}"))
+                    .hint(target.replicas_down()));
+            }
+            return Err(match self.last_trouble {
+                Some(trouble) => failure.fact(format!("caused by: {trouble}")),
+                None => failure,
+            }
+            .hint(target.status_hint()));
+        }
+        printer.say(format!("{} acked", counted(self.number, "message")));
+        Ok(Outcome::new(data))
+    }
+
+    fn acked(&self) -> u64 {
+        self.tallies.iter().map(|tally| tally.messages).sum()
+    }
+
+    /// Looks up the topic's limit for the size of a batch. `None` if no record exceeded the limit,
+    /// or if no broker answers.
+    async fn limit(&self, args: &Args, target: &Target) -> Option<String> {
+        let Some(TooLarge::Record { .. }) = self.too_large else {
+            return None;
+        };
+        let (admin, _) = bootstrap::any(&target.brokers, ANSWER_TIMEOUT).await.ok()?;
+        let configs = admin.topic_configs(&args.topic).await.ok()?;
+        let limit = configs.into_iter().find(|entry| entry.name == MAX_BYTES);
+        limit?.value
+    }
+
+    fn data(&self, args: &Args) -> Value {
+        let partition = |(partition, tally): (usize, &Tally)| {
+            json!({
+                "partition": partition,
+                "messages": tally.messages,
+                "first_offset": tally.first,
+                "last_offset": tally.last,
+            })
+        };
+        let partitions: Vec<Value> = self.tallies.iter().enumerate().map(partition).collect();
+        json!({
+            "topic": args.topic,
+            "messages": self.acked(),
+            "bytes": self.bytes,
+            "took_ms": millis(self.started.elapsed()),
+            "failed_attempts": self.failed_attempts,
+            "partitions": partitions,
+        })
+    }
+}
+
+impl TooLarge {
+    fn failure(self, topic: &str, limit: Option<&str>) -> Failure {
+        let refused = |message| Failure::new(Exit::Failed, "NOT_DELIVERED", message);
+        match self {
+            Self::Line { number, bytes } => refused(format!(
+                "line {number} has {bytes} bytes; the maximum is {MAX_LINE}"
+            )),
+            Self::Record { partition, bytes } => {
+                let limit = limit.map_or_else(String::new, |limit| format!(" = {limit}"));
+                refused(format!(
+                    "a record for partition {partition} needs a batch of {bytes} bytes, \
+                     but topic {topic:?} has the limit {MAX_BYTES}{limit}"
+                ))
+            }
+        }
+    }
+}
+
+/// Key and value of a line. Without the separator there is no key.
+fn split<'a>(line: &'a [u8], separator: &[u8]) -> (Option<&'a [u8]>, &'a [u8]) {
+    if separator.is_empty() {
+        return (None, line);
+    }
+    let at = line
+        .windows(separator.len())
+        .position(|part| part == separator);
+    match at {
+        Some(at) => (Some(&line[..at]), &line[at + separator.len()..]),
+        None => (None, line),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_split_at_the_first_separator() {
+        assert_eq!(split(b"a:b:c", b":"), (Some(&b"a"[..]), &b"b:c"[..]));
+        assert_eq!(split(b"abc", b"::"), (None, &b"abc"[..]));
+        assert_eq!(split(b"abc", b""), (None, &b"abc"[..]));
+    }
+}

@@ -1,0 +1,361 @@
+//! The arguments of `scenario`.
+
+use std::fs::{DirBuilder, OpenOptions};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::cli::commands::bench::acks_words;
+use crate::cli::context::cluster_options::ClusterOptions;
+use crate::cli::context::duration::lasting;
+use crate::cli::output::outcome::Failure;
+use crate::cli::output::render::similar;
+use crate::client::producer::Acks;
+use crate::model::{Engine, defaults, show_duration};
+use crate::scenarios::catalog::Scenario;
+use crate::scenarios::report::SkippedScenario;
+use crate::scenarios::runner::RunPlan;
+use crate::supervisor::ClusterName;
+
+/// Value size in bytes for runs with small segments.
+const SMALL_SIZE: u32 = 16_384;
+const SEGMENTS: &str = "log.segment.bytes";
+/// The smallest segment size that a node accepts.
+const SMALL_SEGMENTS: &str = "1048576";
+
+/// Record and segment sizes of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SizeChoice {
+    /// The record size and the segment size from the command line, or their defaults.
+    Asked,
+    /// Large records and small segments, so that each partition fills several segments.
+    Small,
+}
+
+impl SizeChoice {
+    pub fn apply(self, mut plan: RunPlan) -> RunPlan {
+        if self == Self::Small {
+            plan.size = SMALL_SIZE as usize;
+            let set = plan.settings.set(SEGMENTS, SMALL_SEGMENTS);
+            set.expect("the smallest segment is allowed");
+        }
+        plan
+    }
+}
+
+#[derive(Debug, Clone, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev scenario leader-failover\n  chronik-dev scenario all --report out",
+    after_long_help = "\
+By default, each scenario starts a new cluster on free ports and removes it at the end. With
+--cluster, it uses a running cluster and undoes its own faults at the end; the effects of yours
+count for the verdict. With --bootstrap, scenarios that inject no faults run against any
+Kafka-compatible cluster.
+With --fault-commands the others do, too, with the limits of --engine (default: kafka).
+
+Exit codes (the first that applies):
+  130  interrupted
+  70   bug in chronik-dev
+  1    a scenario failed, an invariant was violated, or records were lost as the settings allow
+  7    inconclusive: too little data to decide
+  0    all passed
+Before the first scenario:
+  2    usage error
+  5    a port or another precondition
+  6    no such cluster, or not running
+
+Examples:
+  chronik-dev scenario all
+  chronik-dev scenario leader-failover --runs 20 --report out
+  chronik-dev scenario topic-replication --bootstrap localhost:9092"
+)]
+pub struct Args {
+    /// Scenario names, or all
+    #[arg(value_name = "NAME", required_unless_present = "list")]
+    names: Vec<String>,
+    /// List the scenarios, and run none
+    #[arg(long)]
+    pub list: bool,
+    /// Include every scenario in `all`
+    #[arg(long)]
+    extended: bool,
+    /// Number of runs of each scenario; shows the spread of the metrics
+    #[arg(long, default_value_t = 1, value_name = "N",
+          value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub runs: u32,
+    /// Seed of all random choices [default: random]
+    #[arg(long, value_name = "S")]
+    pub seed: Option<u64>,
+    /// Duration of the scenario chaos [default: 30s]
+    #[arg(long = "for", value_name = "DURATION", value_parser = lasting)]
+    lasting: Option<Duration>,
+    /// Records per phase; for topic-replication, records to send
+    #[arg(long, default_value_t = defaults::SCENARIO_MESSAGES, value_name = "N",
+          value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub messages: u64,
+    /// Value size of each record in bytes
+    #[arg(long, default_value_t = defaults::SCENARIO_SIZE, value_name = "BYTES",
+          value_parser = clap::value_parser!(u32).range(40..=100_000))]
+    pub size: u32,
+    /// Use this running chronik-dev cluster
+    #[arg(long, value_name = "NAME", conflicts_with = "bootstrap")]
+    pub cluster: Option<ClusterName>,
+    /// Brokers of any Kafka-compatible cluster
+    #[arg(long, value_name = "HOST:PORT,...")]
+    pub bootstrap: Option<String>,
+    /// TOML file with the shell commands that kill, stop, start, pause and resume those brokers
+    #[arg(long, value_name = "FILE", requires = "bootstrap")]
+    pub fault_commands: Option<PathBuf>,
+    /// Required acknowledgements; with 1, other engines may lose records
+    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_words())]
+    pub acks: Acks,
+    #[command(flatten)]
+    pub options: ClusterOptions,
+    /// Write histories, logs and reports to this directory
+    #[arg(long, value_name = "DIR")]
+    pub report: Option<PathBuf>,
+    /// Write the results to this file as JUnit XML
+    #[arg(long, value_name = "FILE")]
+    pub junit: Option<PathBuf>,
+}
+
+fn unknown(name: &str, error: &impl ToString) -> Failure {
+    let failure = Failure::usage(error.to_string());
+    let names = Scenario::ALL.into_iter().map(Scenario::name);
+    let suggestion = similar(name, names.chain(["all"]));
+    let suggestion = suggestion.map(|name| format!("did you mean {name}?"));
+    suggestion.into_iter().fold(failure, Failure::hint)
+}
+
+/// Checks that a file can be written, and leaves it as it was.
+fn check_file(file: &Path) -> std::io::Result<()> {
+    let existed = file.exists();
+    drop(OpenOptions::new().append(true).create(true).open(file)?);
+    if existed {
+        return Ok(());
+    }
+    std::fs::remove_file(file)
+}
+
+impl Args {
+    /// The selected scenarios, each once. `all` adds them in the order of [`Scenario::ALL`].
+    pub fn chosen(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
+        let mut chosen = Vec::new();
+        for name in &self.names {
+            match name.as_str() {
+                "all" => chosen.extend(self.all().filter(|one| one.obstacle(plan).is_none())),
+                name => {
+                    let found = name.parse::<Scenario>();
+                    chosen.push(found.map_err(|error| unknown(name, &error))?);
+                }
+            }
+        }
+        let mut seen = std::collections::BTreeSet::new();
+        chosen.retain(|scenario| seen.insert(*scenario));
+        Ok(chosen)
+    }
+
+    /// The scenarios that the argument `all` stands for, but that cannot run on this cluster.
+    pub fn skipped(&self, plan: &RunPlan) -> Vec<SkippedScenario> {
+        if !self.names.iter().any(|name| name == "all") {
+            return Vec::new();
+        }
+        let skipped = self.all().filter_map(|scenario| {
+            let name = scenario.name();
+            scenario
+                .obstacle(plan)
+                .map(|why| SkippedScenario { name, why })
+        });
+        skipped.collect()
+    }
+
+    fn all(&self) -> impl Iterator<Item = Scenario> {
+        let most = if self.extended {
+            Scenario::ALL.len()
+        } else {
+            Scenario::USUAL
+        };
+        Scenario::ALL.into_iter().take(most)
+    }
+
+    /// The duration of the scenario `chaos`. `--for` is an error if another scenario is selected.
+    pub fn lasting(&self, chosen: &[Scenario]) -> Result<Duration, Failure> {
+        let other = chosen.iter().find(|one| **one != Scenario::Chaos);
+        match (self.lasting, other) {
+            (Some(_), Some(other)) => {
+                let why = format!("--for applies only to chaos, not to {}", other.name());
+                Err(Failure::usage(why))
+            }
+            (lasting, _) => Ok(lasting.unwrap_or(defaults::CHAOS_LASTS)),
+        }
+    }
+
+    /// The record and segment sizes for each run of a scenario.
+    ///
+    /// `all --extended` runs the scenarios of plain `all` with the default sizes and again with
+    /// small segments, and the other scenarios only with small segments. `clean-startup` runs only
+    /// with the default sizes. Without `all --extended`, with a size in the arguments, or on a
+    /// cluster that is not new, every scenario runs only with the sizes from the command line.
+    pub fn sizes(&self, scenario: Scenario) -> Vec<SizeChoice> {
+        let chosen = self.size != defaults::SCENARIO_SIZE
+            || self.options.set.iter().any(|set| set.starts_with(SEGMENTS));
+        let is_external = self
+            .options
+            .engine
+            .engine
+            .as_ref()
+            .is_some_and(|name| name != Engine::OWN_NAME);
+        let own = self.cluster.is_none() && self.bootstrap.is_none() && !is_external;
+        let all = self.extended && self.names.iter().any(|name| name == "all");
+        let sizes: &[SizeChoice] = match scenario as usize {
+            _ if chosen || !own || !all || scenario == Scenario::CleanStartup => {
+                &[SizeChoice::Asked]
+            }
+            ..Scenario::USUAL => &[SizeChoice::Asked, SizeChoice::Small],
+            _ => &[SizeChoice::Small],
+        };
+        sizes.repeat(self.runs as usize)
+    }
+
+    /// Fails before the first run if the report or the JUnit file cannot be written.
+    pub fn check_outputs(&self) -> Result<(), Failure> {
+        let failed = |path: &Path, source| {
+            Failure::system(format!("cannot write {}", path.display()), &source)
+        };
+        if let Some(directory) = &self.report {
+            let made = DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(directory);
+            made.and_then(|()| check_file(&directory.join("report.json")))
+                .map_err(|source| failed(directory, source))?;
+        }
+        if let Some(file) = &self.junit {
+            check_file(file).map_err(|source| failed(file, source))?;
+        }
+        Ok(())
+    }
+
+    /// The command that repeats one run.
+    pub fn repeat(&self, scenario: Scenario, seed: u64, sizes: SizeChoice) -> String {
+        let mut words = format!("chronik-dev scenario {} --seed {seed}", scenario.name());
+        let mut add = |flag: &str, value: &dyn std::fmt::Display| {
+            words.extend([" ", flag, " ", &value.to_string()]);
+        };
+        match (&self.cluster, &self.bootstrap) {
+            (Some(name), _) => add("--cluster", name),
+            (None, Some(list)) => add("--bootstrap", list),
+            (None, None) => {}
+        }
+        if let Some(nodes) = self.options.nodes {
+            add("--nodes", &nodes);
+        }
+        if self.messages != defaults::SCENARIO_MESSAGES {
+            add("--messages", &self.messages);
+        }
+        if sizes == SizeChoice::Small {
+            add("--size", &SMALL_SIZE);
+            add("--set", &format!("{SEGMENTS}={SMALL_SEGMENTS}"));
+        } else if self.size != defaults::SCENARIO_SIZE {
+            add("--size", &self.size);
+        }
+        if let Some(lasting) = self.lasting {
+            add("--for", &show_duration(lasting));
+        }
+        for set in &self.options.set {
+            add("--set", set);
+        }
+        if self.acks == Acks::One {
+            add("--acks", &1);
+        }
+        if let Some(file) = &self.fault_commands {
+            add("--fault-commands", &file.display());
+        }
+        words + &self.options.engine.words()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    fn args(words: &str) -> Args {
+        Line::parse_from(format!("scenario {words}").split(' ')).args
+    }
+
+    fn plan(args: &Args) -> RunPlan {
+        use crate::scenarios::runner::Target;
+        let target = match (&args.cluster, &args.bootstrap) {
+            (Some(name), _) => Target::Named(name.clone()),
+            (None, Some(_)) => Target::Foreign(Vec::new(), None),
+            (None, None) => Target::Fresh(args.options.nodes.unwrap_or(defaults::NODES)),
+        };
+        RunPlan::new(
+            target,
+            Engine::Own,
+            crate::cli::context::cluster::user_dirs(),
+        )
+    }
+
+    #[test]
+    fn all_extended_has_small_segments_too() {
+        let sizes = |words: &str, scenario| args(words).sizes(scenario);
+        let (asked, small) = (SizeChoice::Asked, SizeChoice::Small);
+        let all = "all --extended";
+        assert_eq!(sizes(all, Scenario::CleanStartup), [asked]);
+        assert_eq!(sizes(all, Scenario::LeaderFailover), [asked, small]);
+        assert_eq!(sizes(all, Scenario::QuorumLoss), [small]);
+        assert_eq!(sizes("all", Scenario::LeaderFailover), [asked]);
+        let own = "all --extended --size 100";
+        assert_eq!(sizes(own, Scenario::QuorumLoss), [asked]);
+        let repeat = args(all).repeat(Scenario::QuorumLoss, 7, small);
+        let again = args(repeat.strip_prefix("chronik-dev scenario ").unwrap());
+        assert_eq!(again.size, SMALL_SIZE);
+        assert_eq!(again.options.set, [format!("{SEGMENTS}={SMALL_SEGMENTS}")]);
+    }
+
+    #[test]
+    fn all_names_the_scenarios_that_do_not_fit_the_cluster() {
+        let count = |words: &str| {
+            let args = args(words);
+            (
+                args.chosen(&plan(&args)).unwrap().len(),
+                args.skipped(&plan(&args)).len(),
+            )
+        };
+        assert_eq!(count("all"), (7, 0));
+        assert_eq!(count("all --nodes 1"), (2, 5));
+        assert_eq!(count("all --cluster dev"), (7, 0));
+        assert_eq!(count("all --extended --cluster dev"), (11, 8));
+        assert_eq!(count("all --bootstrap localhost:9092"), (2, 5));
+        assert_eq!(count("clean-startup --bootstrap localhost:9092"), (1, 0));
+    }
+
+    #[test]
+    fn a_mistyped_name_gets_a_suggestion() {
+        let hints = |name: &str| args(name).chosen(&plan(&args(name))).unwrap_err().hints;
+        assert_eq!(hints("leader-failure"), ["did you mean leader-failover?"]);
+        assert!(hints("xyz").is_empty());
+    }
+
+    #[test]
+    fn only_chaos_takes_a_length() {
+        let lasting = |words: &str| {
+            let args = args(words);
+            args.lasting(&args.chosen(&plan(&args)).unwrap())
+        };
+        assert_eq!(lasting("chaos --for 5s").unwrap(), Duration::from_secs(5));
+        assert_eq!(lasting("chaos").unwrap(), defaults::CHAOS_LASTS);
+        assert!(lasting("leader-failover").is_ok());
+        assert!(lasting("leader-failover --for 5s").is_err());
+        assert!(lasting("chaos leader-failover --for 5s").is_err());
+    }
+}

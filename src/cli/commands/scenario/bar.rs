@@ -1,0 +1,110 @@
+//! The progress of a scenario: one live line on a terminal, otherwise one line for each step.
+
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+use crate::cli::output::printer::Printer;
+use crate::scenarios::workload::ProgressSnapshot;
+
+/// Interval at which the live line is redrawn and the scenario's current step is read.
+const FRAME: Duration = Duration::from_millis(50);
+/// Period over which the ack rate is computed.
+const RATE_OVER: Duration = Duration::from_millis(500);
+
+pub struct ProgressLine {
+    printer: Printer,
+    live: Option<ProgressBar>,
+    title: String,
+    step: String,
+    counted: (Duration, u64),
+    rate: f64,
+}
+
+impl ProgressLine {
+    pub fn new(printer: &Printer) -> Self {
+        Self {
+            printer: printer.clone(),
+            live: printer.draws_progress().then(live_line),
+            title: String::new(),
+            step: String::new(),
+            counted: (Duration::ZERO, 0),
+            rate: 0.0,
+        }
+    }
+
+    /// Sets the title of a new run.
+    pub fn title(&mut self, title: String) {
+        self.title = title;
+        self.step.clear();
+        self.counted = (Duration::ZERO, 0);
+        self.rate = 0.0;
+    }
+
+    /// Waits until the next [`show`](Self::show) is due.
+    pub async fn tick() {
+        tokio::time::sleep(FRAME).await;
+    }
+
+    pub fn show(&mut self, snapshot: &ProgressSnapshot) {
+        self.count(snapshot);
+        let Some(live) = &self.live else {
+            return self.say_step(snapshot);
+        };
+        let elapsed = snapshot.elapsed.as_secs_f64();
+        live.set_message(format!(
+            "{}  {}  {elapsed:.1}s  {:.0} acks/s",
+            self.printer.stderr.cyan(&self.title),
+            snapshot.step,
+            self.rate,
+        ));
+        live.tick();
+    }
+
+    fn count(&mut self, snapshot: &ProgressSnapshot) {
+        let (at, acked) = self.counted;
+        let over = snapshot.elapsed.saturating_sub(at);
+        if over >= RATE_OVER {
+            self.rate = snapshot.acked.saturating_sub(acked) as f64 / over.as_secs_f64();
+            self.counted = (snapshot.elapsed, snapshot.acked);
+        }
+    }
+
+    fn say_step(&mut self, snapshot: &ProgressSnapshot) {
+        if snapshot.step == self.step {
+            return;
+        }
+        self.step.clone_from(&snapshot.step);
+        let line = format!(
+            "{}: {} (+{:.2}s, {} acked)",
+            self.title,
+            snapshot.step,
+            snapshot.elapsed.as_secs_f64(),
+            snapshot.acked
+        );
+        self.printer.say(self.printer.event_line(&line));
+    }
+
+    /// Prints a line that stays above the live line.
+    pub fn line(&self, text: &str) {
+        match &self.live {
+            Some(live) => live.suspend(|| self.printer.say(text)),
+            None => self.printer.say(text),
+        }
+    }
+}
+
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
+        if let Some(live) = &self.live {
+            live.finish_and_clear();
+        }
+    }
+}
+
+fn live_line() -> ProgressBar {
+    let style = ProgressStyle::with_template("{spinner} {msg}").expect("the template is valid");
+    let bar = ProgressBar::new_spinner().with_style(style);
+    bar.set_draw_target(ProgressDrawTarget::stderr());
+    bar
+}

@@ -1,0 +1,222 @@
+//! `compare`: runs a scenario and a benchmark on several engines, one after the other.
+
+use serde_json::{Value, json};
+
+use super::bar::ProgressLine;
+use super::drive::run_shown;
+use super::result_collector::error;
+use crate::cli::commands::bench;
+use crate::cli::context::cluster::{Cluster, user_dirs};
+use crate::cli::context::engine::{EngineArgs, EnginePaths};
+use crate::cli::context::runtime::block_on;
+use crate::cli::context::{launch, target};
+use crate::cli::output::outcome::{CommandResult, Failure, Outcome, termination_signals};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::Table;
+use crate::cli::output::render::tables::or_dash;
+use crate::model::{Engine, defaults};
+use crate::platform::ProcessInfo;
+use crate::scenarios::catalog::Scenario;
+use crate::scenarios::metrics::Metric;
+use crate::scenarios::report::{Report, ScenarioReport};
+use crate::scenarios::runner::{RunPlan, Target};
+use crate::supervisor::{ClusterName, LaunchRequest, TerminationSignals, sweep};
+
+const TIMES: [(&str, Metric); 4] = [
+    ("formation", Metric::Formation),
+    ("failover", Metric::Failover),
+    ("gap on graceful stop", Metric::HandoverGap),
+    ("rejoin", Metric::Rejoin),
+];
+/// The best run counts, because a JVM is slow until it has compiled its code.
+const BENCH_RUNS: usize = 5;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev compare leader-failover --engine chronik,kafka",
+    after_long_help = "\
+Each engine runs the scenario, graceful-shutdown and `bench`, each on three new nodes.
+The rate is the best of five runs of `bench`; memory is measured after them.
+
+Exit codes: those of `scenario`, for the worst result.
+
+Example:
+  chronik-dev compare leader-failover --engine chronik,kafka --engine-home ~/kafka_2.13-4.1.1"
+)]
+pub struct Args {
+    /// Name of the scenario
+    #[arg(value_name = "NAME")]
+    scenario: Scenario,
+    /// Engines to compare: chronik, kafka, chronik-server, or engine files
+    #[arg(
+        long,
+        required = true,
+        value_delimiter = ',',
+        value_name = "NAME|FILE,...",
+        help_heading = "Engine"
+    )]
+    engine: Vec<String>,
+    #[command(flatten)]
+    paths: EnginePaths,
+}
+
+/// One column of the table.
+struct EngineResult {
+    name: String,
+    report: Report,
+    messages_per_s: f64,
+    memory_mb: Option<u64>,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let mut plans = Vec::new();
+    for name in &args.engine {
+        let engine = args.paths.installed(name)?;
+        let plan = RunPlan::new(Target::Fresh(defaults::NODES), engine, user_dirs());
+        let runs = args.scenario.check(&plan);
+        runs.map_err(|error| Failure::usage(format!("engine {name}: {error}")))?;
+        let options = EngineArgs {
+            engine: Some(name.clone()),
+            paths: args.paths.clone(),
+        };
+        plans.push((plan, options.words()));
+    }
+    // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
+    drop(sweep(&user_dirs()));
+    let results = block_on(async {
+        let (mut signals, mut results) = (termination_signals()?, Vec::new());
+        for plan in plans {
+            results.push(measure(printer, args.scenario, plan, &mut signals).await?);
+        }
+        Ok(results)
+    })?;
+    let engines: Value = results.iter().map(EngineResult::json).collect();
+    let data = json!({ "scenario": args.scenario.name(), "engines": engines });
+    let outcome = Outcome::new(data).with_text(table(args.scenario, &results));
+    let worst = results
+        .iter()
+        .map(|it| &it.report)
+        .max_by_key(|it| it.conclusion());
+    Ok(match worst.and_then(error) {
+        Some(failure) => outcome
+            .with_warnings(vec![failure.message.clone()])
+            .with_error(failure),
+        None => outcome,
+    })
+}
+
+async fn measure(
+    printer: &Printer,
+    scenario: Scenario,
+    (mut plan, options): (RunPlan, String),
+    signals: &mut TerminationSignals,
+) -> Result<EngineResult, Failure> {
+    let (name, seed) = (plan.engine.name().to_owned(), plan.seed);
+    let mut chosen = vec![scenario, Scenario::GracefulShutdown];
+    chosen.dedup();
+    let mut scenarios = Vec::new();
+    for scenario in chosen {
+        plan.repeat = format!(
+            "chronik-dev scenario {} --seed {seed}{options}",
+            scenario.name()
+        );
+        let (title, mut bar) = (
+            format!("{name}: {}", scenario.name()),
+            ProgressLine::new(printer),
+        );
+        let (ran, interrupted) = run_shown((&plan, scenario), &title, &mut bar, signals).await?;
+        if interrupted {
+            return Err(Failure::interrupted());
+        }
+        scenarios.push(ScenarioReport::new(title, vec![ran.report]));
+    }
+    printer.say(format!("{name}: bench"));
+    let (messages_per_s, memory_mb) = tokio::select! {
+        measured = rate_and_memory(printer, plan.engine) => measured?,
+        () = signals.next() => return Err(Failure::interrupted()),
+    };
+    let report = Report {
+        seed,
+        scenarios,
+        skipped: Vec::new(),
+        interrupted: false,
+    };
+    Ok(EngineResult {
+        name,
+        report,
+        messages_per_s,
+        memory_mb,
+    })
+}
+
+/// Records per second, and the resident memory of the largest node.
+async fn rate_and_memory(printer: &Printer, engine: Engine) -> Result<(f64, Option<u64>), Failure> {
+    let name = ClusterName::unique("compare");
+    let request = LaunchRequest {
+        timeout: engine.ready_within(),
+        engine: Some(engine),
+        ..LaunchRequest::ephemeral(name.clone())
+    };
+    let mut launched = launch::start(&request).await?;
+    let status = launched.ready(|_| ()).await?;
+    let (target, mut best) = (target::Target::of(Cluster { name }).await?, 0.0_f64);
+    for _ in 0..BENCH_RUNS {
+        best = best.max(
+            bench::with_defaults(printer, &target)
+                .await?
+                .messages_per_second(),
+        );
+    }
+    let memory = |pid| Some(ProcessInfo::of(pid)?.resident_mib());
+    let memory = status
+        .nodes
+        .iter()
+        .filter_map(|node| memory(node.pid?))
+        .max();
+    launched.stop().await?;
+    Ok((best.round(), memory))
+}
+
+impl EngineResult {
+    /// The value of the first scenario that measured it.
+    fn millis(&self, metric: Metric) -> Option<f64> {
+        let mut scenarios = self.report.scenarios.iter();
+        scenarios.find_map(|it| it.reported_run().metrics.value(metric))
+    }
+
+    fn json(&self) -> Value {
+        let mut data = json!({
+            "engine": self.name,
+            "verdict": self.report.conclusion().name(),
+            "messages_per_s": self.messages_per_s,
+            "memory_mb": self.memory_mb,
+        });
+        for (_, metric) in TIMES {
+            data[metric.key()] = json!(self.millis(metric));
+        }
+        data
+    }
+}
+
+fn table(scenario: Scenario, results: &[EngineResult]) -> String {
+    let mut headers = vec![scenario.name()];
+    headers.extend(results.iter().map(|it| it.name.as_str()));
+    let mut table = Table::new(&headers);
+    let mut row = |label: &str, cell: &dyn Fn(&EngineResult) -> Option<String>| {
+        let cells = results.iter().map(cell).map(or_dash);
+        table.add_row([label.to_owned()].into_iter().chain(cells));
+    };
+    row("verdict", &|it| Some(it.report.conclusion().word()));
+    for (label, metric) in TIMES {
+        row(label, &|it| {
+            Some(format!("{:.2} s", it.millis(metric)? / 1e3))
+        });
+    }
+    row("records per second", &|it| {
+        Some(it.messages_per_s.to_string())
+    });
+    row("memory per node", &|it| {
+        Some(format!("{} MB", it.memory_mb?))
+    });
+    table.text()
+}

@@ -1,0 +1,147 @@
+//! Runs the selected scenarios one after the other and shows their progress. After Ctrl-C, the
+//! running scenario cleans up before the command ends.
+
+use std::path::PathBuf;
+use std::pin::pin;
+
+use tokio::sync::watch;
+
+use super::arguments::{Args, SizeChoice};
+use super::bar::ProgressLine;
+use super::result_collector::{ResultCollector, line, timeline};
+use crate::cli::output::advice::command;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::summary::header;
+use crate::scenarios::ScenarioError;
+use crate::scenarios::catalog::Scenario;
+use crate::scenarios::history::RecordingError;
+use crate::scenarios::runner::{ArtifactTarget, CurrentRecorder, RunPlan, RunResult, Target, run};
+use crate::supervisor::TerminationSignals;
+
+pub async fn drive(
+    printer: &Printer,
+    args: &Args,
+    plan: RunPlan,
+    chosen: Vec<Scenario>,
+) -> CommandResult {
+    let mut signals = termination_signals()?;
+
+    let mut results = ResultCollector::new(plan.seed, args.skipped(&plan));
+    let mut bar = ProgressLine::new(printer);
+    'all: for scenario in chosen {
+        let all_sizes = args.sizes(scenario);
+        let runs = all_sizes.len();
+        for (number, sizes) in all_sizes.into_iter().enumerate() {
+            let plan = sizes.apply(of_run(args, &plan, (scenario, number, sizes)));
+            let title = title(scenario, number, runs);
+            if number == 0 {
+                bar.line(&header(scenario.name(), printer.stderr));
+            }
+            let (ran, interrupted) =
+                run_shown((&plan, scenario), &title, &mut bar, &mut signals).await?;
+            if scenario == Scenario::Chaos {
+                bar.line(&timeline(&ran.report));
+            }
+            results.add(args, scenario, ran)?;
+            if interrupted {
+                results.interrupted();
+                break 'all;
+            }
+        }
+    }
+    drop(bar);
+    Ok(results.conclude(printer))
+}
+
+/// Runs one scenario with a progress line. Also returns whether a signal arrived meanwhile.
+pub async fn run_shown(
+    (plan, scenario): (&RunPlan, Scenario),
+    title: &str,
+    bar: &mut ProgressLine,
+    signals: &mut TerminationSignals,
+) -> Result<(RunResult, bool), Failure> {
+    bar.title(title.to_owned());
+    let (stop, stopped) = watch::channel(false);
+    let current_recorder = CurrentRecorder::new(None);
+    let mut running = pin!(run(plan, scenario, stopped, &current_recorder));
+    let ran: RunResult = loop {
+        tokio::select! {
+            ran = &mut running => break ran.map_err(|error| failure(&plan.target, error))?,
+            () = signals.next() => drop(stop.send_replace(true)),
+            () = ProgressLine::tick() => {}
+        }
+        if let Some(recorder) = &*current_recorder.borrow() {
+            bar.show(&recorder.glance());
+        }
+    };
+    bar.line(&line(title, &ran.report));
+    Ok((ran, *stop.borrow()))
+}
+
+fn title(scenario: Scenario, number: usize, runs: usize) -> String {
+    match runs {
+        1 => scenario.name().to_owned(),
+        runs => format!("{} {}/{runs}", scenario.name(), number + 1),
+    }
+}
+
+/// Copies `plan` for one run, with the run's own seed, number and command to repeat it.
+fn of_run(
+    args: &Args,
+    plan: &RunPlan,
+    (scenario, number, sizes): (Scenario, usize, SizeChoice),
+) -> RunPlan {
+    let seed = plan.seed.wrapping_add(number as u64);
+    let keep = |report: &PathBuf| ArtifactTarget {
+        directory: report.clone(),
+        number: number + 1,
+    };
+    RunPlan {
+        seed,
+        repeat: args.repeat(scenario, seed, sizes),
+        keep: args.report.as_ref().map(keep),
+        ..plan.clone()
+    }
+}
+
+fn no_broker_hint(target: &Target) -> String {
+    match target {
+        Target::Named(cluster) => {
+            let status = command(cluster.as_str(), "status");
+            format!("{status} shows whether a majority of the nodes runs")
+        }
+        _ => String::from("check the addresses in --bootstrap, and that the brokers run"),
+    }
+}
+
+/// Converts the error of a run that could not be completed.
+pub fn failure(target: &Target, error: ScenarioError) -> Failure {
+    match error {
+        ScenarioError::Control(error) => error.into(),
+        ScenarioError::Unsupported(why) => Failure::usage(why),
+        ScenarioError::Command { .. } => {
+            Failure::new(Exit::Precondition, "FAULT_COMMAND", error.to_string())
+                .hint("check that all brokers run, then try the command by hand")
+        }
+        ScenarioError::SearchOff => {
+            Failure::new(Exit::Precondition, "SEARCH_OFF", error.to_string())
+                .hint("chronik-dev scenario search-after-failover starts a cluster with search")
+        }
+        ScenarioError::Bootstrap(error) => {
+            Failure::new(Exit::NoCluster, "NOT_RUNNING", "no broker answers")
+                .fact(error.to_string())
+                .hint(no_broker_hint(target))
+        }
+        ScenarioError::Recording(RecordingError::Write(error)) => {
+            Failure::system("cannot write the history", &error)
+        }
+        ScenarioError::Recording(RecordingError::Event(error)) => {
+            Failure::new(Exit::Bug, "BUG", "the recorded history is inconsistent")
+                .fact(error.to_string())
+        }
+        other @ (ScenarioError::TimedOut { .. } | ScenarioError::Call(_)) => {
+            Failure::new(Exit::Bug, "BUG", other.to_string())
+        }
+    }
+}

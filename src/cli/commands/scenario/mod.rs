@@ -1,0 +1,182 @@
+//! `scenario`: runs fault scenarios and checks the result.
+
+mod arguments;
+mod bar;
+pub mod compare;
+mod drive;
+mod result_collector;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use serde_json::json;
+
+use crate::cli::context::cluster::{Cluster, user_dirs};
+use crate::cli::context::engine;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::Style;
+use crate::client::bootstrap;
+use crate::model::{Engine, Settings};
+use crate::scenarios::catalog::Scenario;
+use crate::scenarios::runner::{RunPlan, Target};
+use crate::scenarios::{FaultCommands, machine};
+use crate::supervisor::{locate, sweep};
+
+pub use arguments::Args;
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    if args.list {
+        return Ok(list(printer.stdout));
+    }
+    let engine = engine(printer, args)?;
+    let target = block_on(target(printer, args, &engine))?;
+    let mut plan = RunPlan::new(target, engine, user_dirs());
+    plan.acks = args.acks;
+    plan.ports = args.options.ports(plan.ports);
+    plan.settings = settings(args, &plan)?;
+    plan.messages = args.messages;
+    plan.size = args.size as usize;
+    plan.seed = args.seed.unwrap_or(plan.seed);
+    // Mistakes in the arguments are reported before a cluster that does not answer.
+    args.lasting(&args.chosen(&plan)?)?;
+    args.check_outputs()?;
+    let target = plan.target.clone();
+    let refused = |error| drive::failure(&target, error);
+    block_on(async { plan.measure_target().await.map_err(refused) })?;
+    let chosen = args.chosen(&plan)?;
+    chosen
+        .iter()
+        .try_for_each(|scenario| scenario.check(&plan))
+        .map_err(refused)?;
+    plan.lasting = args.lasting(&chosen)?;
+    // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
+    drop(sweep(&user_dirs()));
+    // With `--bootstrap`, the disks of the brokers cannot be measured.
+    if plan.target.is_supervised() {
+        plan.sync_p50 = machine::sync_p50(&user_dirs().temp).ok();
+    }
+    block_on(drive::drive(printer, args, plan, chosen))
+}
+
+fn settings(args: &Args, plan: &RunPlan) -> Result<Settings, Failure> {
+    match &plan.target {
+        Target::Fresh(_) => args.options.settings(&plan.engine, None),
+        Target::Foreign(..) => args
+            .options
+            .refuse_unmet(None)
+            .map(|()| Settings::default()),
+        Target::Named(name) => {
+            let spec = locate(&user_dirs(), name)?;
+            args.options.refuse_unmet(Some(&spec))?;
+            // Only the settings of another engine can allow a loss.
+            Ok(if spec.engine.is_own() {
+                Settings::default()
+            } else {
+                spec.settings
+            })
+        }
+    }
+}
+
+fn engine(printer: &Printer, args: &Args) -> Result<Engine, Failure> {
+    let name = args.options.engine.engine.as_deref();
+    if let Some(cluster) = &args.cluster {
+        let engine = Cluster {
+            name: cluster.clone(),
+        }
+        .spec()?
+        .engine;
+        if let Some(name) = name
+            && engine::remote(name)?.name() != engine.name()
+        {
+            let message = format!(
+                "cluster {cluster} runs engine {}, not {name}",
+                engine.name()
+            );
+            return Err(Failure::usage(message).hint("leave out --engine"));
+        }
+        return Ok(engine);
+    }
+    if args.bootstrap.is_none() {
+        return Ok(args.options.engine.installed(printer)?.unwrap_or_default());
+    }
+    let default = if args.fault_commands.is_some() {
+        "kafka"
+    } else {
+        Engine::OWN_NAME
+    };
+    engine::remote(name.unwrap_or(default))
+}
+
+async fn target(printer: &Printer, args: &Args, engine: &Engine) -> Result<Target, Failure> {
+    if let Some(name) = &args.cluster {
+        return Ok(Target::Named(name.clone()));
+    }
+    let Some(list) = &args.bootstrap else {
+        return Ok(Target::Fresh(
+            args.options.nodes.unwrap_or_else(|| engine.default_nodes()),
+        ));
+    };
+    let addrs = bootstrap::parse(list).await;
+    let addrs = addrs.map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;
+    let commands = args
+        .fault_commands
+        .as_deref()
+        .map(|file| fault_commands(printer.clone(), file));
+    Ok(Target::Foreign(addrs, commands.transpose()?.map(Arc::new)))
+}
+
+fn fault_commands(printer: Printer, file: &Path) -> Result<FaultCommands, Failure> {
+    let name = file.display();
+    let text = std::fs::read_to_string(file)
+        .map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
+    // Erases the progress line, which is drawn again below the command.
+    let erase = if printer.draws_progress() {
+        "\r\u{1b}[2K"
+    } else {
+        ""
+    };
+    let show =
+        move |command: &str| printer.warn(printer.event_line(&format!("{erase}$ {command}")));
+    FaultCommands::parse(&text, user_dirs().temp, show).map_err(|error| {
+        Failure::usage(format!("{name}, {error}"))
+            .hint(r#"a line looks like this: kill = "docker kill kafka-{id}""#)
+    })
+}
+
+fn list(style: Style) -> Outcome {
+    let rows = Scenario::ALL.into_iter().enumerate();
+    let rows = rows.map(|(place, scenario)| {
+        let all = if place < Scenario::USUAL {
+            "all"
+        } else {
+            "extended"
+        };
+        (scenario, all)
+    });
+    let data: Vec<_> = rows
+        .clone()
+        .map(|(scenario, all)| {
+            json!({
+                "name": scenario.name(),
+                "what": scenario.words(),
+                "in": all,
+                "needs_faults": scenario.injects_faults(),
+            })
+        })
+        .collect();
+    let lines = rows.map(|(scenario, all)| {
+        let name = format!("{:<22}", scenario.name());
+        let all = format!("{all:<9}");
+        format!(
+            "{} {} {}",
+            style.cyan(&name),
+            style.dim(&all),
+            scenario.words()
+        )
+    });
+    let text = lines.collect::<Vec<_>>().join("\n");
+    Outcome::new(json!(data)).with_text(text)
+}

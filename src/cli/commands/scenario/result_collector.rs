@@ -1,0 +1,165 @@
+//! Collects the results of all runs, writes the reports and determines the command's outcome.
+
+use serde_json::json;
+
+use super::arguments::Args;
+use crate::cli::output::outcome::{Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render;
+use crate::scenarios::catalog::Scenario;
+use crate::scenarios::checker::Conclusion;
+use crate::scenarios::report::{
+    self, Report, RunReport, ScenarioReport, SkippedScenario, data, junit,
+};
+use crate::scenarios::runner::RunResult;
+
+#[derive(Debug)]
+pub struct ResultCollector {
+    report: Report,
+    warnings: Vec<String>,
+}
+
+impl ResultCollector {
+    pub fn new(seed: u64, skipped: Vec<SkippedScenario>) -> Self {
+        Self {
+            report: Report {
+                seed,
+                scenarios: Vec::new(),
+                skipped,
+                interrupted: false,
+            },
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Adds one run, and writes all reports again.
+    pub fn add(&mut self, args: &Args, scenario: Scenario, ran: RunResult) -> Result<(), Failure> {
+        let name = scenario.name();
+        let named = |warning: String| format!("{name}: {warning}");
+        self.warnings.extend(ran.warnings.into_iter().map(named));
+        self.file(name, ran.report);
+        if let Some(directory) = &args.report {
+            let written = report::write(directory, &self.report);
+            let doing = || format!("cannot write the report in {}", directory.display());
+            written.map_err(|source| Failure::system(doing(), &source))?;
+        }
+        if let Some(file) = &args.junit {
+            let written = std::fs::write(file, junit(&self.report));
+            let doing = || format!("cannot write {}", file.display());
+            written.map_err(|source| Failure::system(doing(), &source))?;
+        }
+        Ok(())
+    }
+
+    fn file(&mut self, name: &str, run: RunReport) {
+        match self.report.scenarios.last_mut() {
+            Some(last) if last.name == name => last.runs.push(run),
+            _ => {
+                let first = ScenarioReport::new(name, vec![run]);
+                self.report.scenarios.push(first);
+            }
+        }
+    }
+
+    /// Notes in the report that the user stopped the command early.
+    pub fn interrupted(&mut self) {
+        self.report.interrupted = true;
+    }
+
+    pub fn conclude(self, printer: &Printer) -> Outcome {
+        let report = &self.report;
+        let text = render::summary::text(report, printer.stdout);
+        let outcome = Outcome::new(data(report)).with_text(text);
+        let outcome = outcome.with_warnings(self.warnings);
+        match error(report) {
+            Some(failure) => outcome.with_error(failure),
+            None => outcome,
+        }
+    }
+}
+
+/// The error, unless all scenarios passed.
+pub fn error(report: &Report) -> Option<Failure> {
+    let conclusion = report.conclusion();
+    // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A
+    // bug (70) has already ended the command with a [`Failure`].
+    let (exit, code) = match conclusion {
+        Conclusion::Pass => return None,
+        Conclusion::Interrupted => (Exit::Interrupted, "INTERRUPTED"),
+        Conclusion::Fail => (Exit::Failed, "SCENARIO_FAILED"),
+        Conclusion::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
+        Conclusion::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
+    };
+    let reported = report.scenarios.iter();
+    let reported = reported.filter(|one| one.conclusion() == conclusion);
+    let message = match conclusion {
+        Conclusion::Interrupted => String::from("interrupted"),
+        _ => reported.clone().map(why).collect::<Vec<_>>().join("\n"),
+    };
+    let mut failure = Failure::new(exit, code, message);
+    for one in reported {
+        let repeat = &one.reported_run().header.repeat;
+        failure = failure.hint(format!("repeat it: {repeat}"));
+    }
+    Some(failure.with_details(json!({
+        "failed": names(report, Conclusion::Fail),
+        "unknown": names(report, Conclusion::Unknown),
+    })))
+}
+
+fn names(report: &Report, conclusion: Conclusion) -> Vec<&str> {
+    let all = report.scenarios.iter();
+    let such = all.filter(|one| one.conclusion() == conclusion);
+    such.map(|one| one.name.as_str()).collect()
+}
+
+/// A scenario's name with the first reason for its result.
+fn why(scenario: &ScenarioReport) -> String {
+    let reasons = &scenario.reported_run().check.reasons;
+    let first = reasons.first().map_or("unknown reason", String::as_str);
+    format!("{}: {first}", scenario.name)
+}
+
+pub fn line(title: &str, run: &RunReport) -> String {
+    let conclusion = run.conclusion;
+    format!(
+        "{} {} {title} ({:.2}s)",
+        conclusion.sign(),
+        conclusion.word(),
+        run.took.as_secs_f64()
+    )
+}
+
+/// The faults of a run, one per line, with start and duration.
+pub fn timeline(run: &RunReport) -> String {
+    let lines = run.faults.iter().map(|fault| {
+        let began = fault.began.at;
+        let lasted = fault.ended.map_or_else(String::new, |ended| {
+            format!(" ({:.3}s)", ended.since(began).as_secs_f64())
+        });
+        format!("  {:>12} {fault}{lasted}", began.to_string())
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenarios::report::samples::one_of_each;
+
+    #[test]
+    fn the_first_exit_code_that_applies_is_taken() {
+        let mut report = one_of_each();
+        for (conclusion, code) in [
+            (Conclusion::Interrupted, 130),
+            (Conclusion::Fail, 1),
+            (Conclusion::Unknown, 7),
+        ] {
+            assert_eq!(error(&report).unwrap().exit.code(), code);
+            let scenarios = &mut report.scenarios;
+            scenarios.retain(|scenario| scenario.conclusion() != conclusion);
+            report.interrupted = false;
+        }
+        assert!(error(&report).is_none());
+    }
+}

@@ -1,0 +1,112 @@
+//! `status`: shows a running cluster, once or continuously.
+
+use std::time::{Duration, SystemTime};
+
+use tokio::time::timeout;
+
+use crate::cli::context::cluster::ClusterNameArgs;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::clock::timestamp;
+use crate::cli::output::render::progress::describe;
+use crate::cli::output::render::{self, tables};
+use crate::model::defaults::LOW_DISK_SPACE;
+use crate::supervisor::{ClusterEvents, ClusterHandle, ClusterStatus};
+
+/// With `--watch`, the status is refreshed at each event, and at least this often.
+const REFRESH: Duration = Duration::from_secs(1);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev status -w",
+    after_long_help = "\
+Exit codes:
+  0  the cluster answered; with --exit-code: all nodes are ready
+  3  with --exit-code: a node is not ready
+  4  with --exit-code: a node exited unexpectedly
+  6  no such cluster, or not running
+  8  the cluster directory is locked and its supervisor does not answer
+
+Example:
+  chronik-dev status --exit-code --json"
+)]
+pub struct Args {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+    /// Show changes until Ctrl-C
+    #[arg(short, long, conflicts_with = "json")]
+    watch: bool,
+    /// Set the exit code by the state of the nodes
+    #[arg(long)]
+    exit_code: bool,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    block_on(async {
+        let handle = args.cluster.choose(printer).connect().await?;
+        if args.watch {
+            return watch(printer, &handle).await;
+        }
+        let status = handle.status().await?;
+        let mut outcome = Outcome::new(render::to_json(&status));
+        let full = handle.dir().check_space(LOW_DISK_SPACE).err();
+        outcome.warnings.extend(full.map(|full| full.to_string()));
+        if args.exit_code {
+            outcome.exit = exit(&status);
+        }
+        Ok(outcome.with_text(tables::status(&status, printer.stdout)))
+    })
+}
+
+fn exit(status: &ClusterStatus) -> Exit {
+    if status.nodes.iter().any(|node| node.died) {
+        return Exit::NodeDied;
+    }
+    if status.ready_nodes() < status.nodes.len() {
+        return Exit::NotReady;
+    }
+    Exit::Ok
+}
+
+async fn watch(printer: &Printer, handle: &ClusterHandle) -> CommandResult {
+    let mut events = handle.subscribe().await?;
+    let interrupt = tokio::signal::ctrl_c();
+    tokio::pin!(interrupt);
+    loop {
+        show(printer, &handle.status().await?)?;
+        tokio::select! {
+            changed = changed(printer, &mut events) => if changed?.is_none() {
+                return Ok(Outcome::printed());
+            },
+            _ = &mut interrupt => return Ok(Outcome::printed()),
+        }
+    }
+}
+
+/// Prints the status. On a terminal, it replaces the previous one.
+fn show(printer: &Printer, status: &ClusterStatus) -> Result<(), Failure> {
+    let text = tables::status(status, printer.stdout);
+    if printer.stdout.live() {
+        // Moves the cursor home and clears the screen.
+        return printer.line(format!("\u{1b}[H\u{1b}[2J{text}"));
+    }
+    printer.line(text)
+}
+
+/// On a terminal, waits until the status must be shown again. Otherwise, prints one line for each
+/// event. Returns `None` when there are no more events.
+async fn changed(printer: &Printer, events: &mut ClusterEvents) -> Result<Option<()>, Failure> {
+    if printer.stdout.live() {
+        return Ok(match timeout(REFRESH, events.next()).await {
+            Ok(event) => event.map(drop),
+            Err(_elapsed) => Some(()),
+        });
+    }
+    while let Some(event) = events.next().await {
+        if let Some(text) = describe(&event, printer.stdout) {
+            printer.line(format!("{} {text}", timestamp(SystemTime::now())))?;
+        }
+    }
+    Ok(None)
+}

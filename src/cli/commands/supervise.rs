@@ -1,0 +1,48 @@
+//! `supervise`: the supervisor process that `up -d` and `run` launch. The command is hidden,
+//! because its stdin and stdout carry an internal protocol.
+
+use crate::cli::context::cluster::user_dirs;
+use crate::cli::context::open_files;
+use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::supervisor::{
+    ClusterEvent, ControlError, Spawner, SupervisorExit, launcher_gone, read_request, supervise,
+    write_events,
+};
+
+/// Runs a supervisor. The process that launched it writes the request to stdin.
+pub fn run(_: &Printer) -> CommandResult {
+    // In a new session, the supervisor gets no Ctrl-C from the launcher's terminal.
+    nix::unistd::setsid()
+        .map_err(|errno| Failure::system("cannot start a new session", &errno.into()))?;
+    open_files::close_inherited();
+    nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
+    let request = read_request()
+        .map_err(|source| Failure::system("cannot read a request from stdin", &source))?;
+    let spawner = Spawner::own()
+        .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
+    match supervise(
+        &user_dirs(),
+        spawner,
+        &request,
+        write_events,
+        launcher_gone(),
+    ) {
+        Ok(SupervisorExit::Failed(error)) => Err(error.into()),
+        Ok(SupervisorExit::Asked | SupervisorExit::Interrupted | SupervisorExit::Killed) => {
+            Ok(Outcome::printed())
+        }
+        Err(error) => {
+            let error = error.with_advice(&request.cluster);
+            report(error.clone());
+            Err(error.into())
+        }
+    }
+}
+
+/// Reports on stdout, to the process that launched the supervisor, why the cluster cannot start.
+fn report(error: ControlError) {
+    let event = ClusterEvent::Failed { trouble: error };
+    let line = serde_json::to_string(&event).expect("an event is plain data");
+    drop(Printer::raw(&line));
+}

@@ -1,0 +1,70 @@
+//! The commands that the dashboard's keys run, and the equivalent command lines.
+
+use crate::cli::output::advice::command;
+use crate::model::NodeId;
+use crate::scenarios::catalog::Scenario;
+use crate::supervisor::NodeAction;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DashboardCommand {
+    Act(NodeAction, NodeId),
+    /// A network partition between one node and all others.
+    Isolate {
+        node: NodeId,
+        others: Vec<NodeId>,
+    },
+    Heal,
+    Run(Scenario),
+}
+
+impl DashboardCommand {
+    /// The arguments of the equivalent `chronik-dev` command, without `--cluster`.
+    pub fn words(&self) -> String {
+        match self {
+            Self::Act(action, node) => format!("{action} {}", node.0),
+            Self::Isolate { node, others } => {
+                let others: Vec<String> = others.iter().map(|other| other.0.to_string()).collect();
+                format!("net partition {} {}", node.0, others.join(","))
+            }
+            Self::Heal => String::from("net heal"),
+            Self::Run(scenario) => format!("scenario {}", scenario.name()),
+        }
+    }
+
+    pub fn command(&self, cluster: &str) -> String {
+        match self {
+            // Without `--cluster`, `chronik-dev scenario` starts a new cluster. So the option is
+            // needed even for `dev`.
+            Self::Run(_) => format!("chronik-dev {} --cluster {cluster}", self.words()),
+            _ => command(cluster, &self.words()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_has_a_command_line() {
+        let isolate = DashboardCommand::Isolate {
+            node: NodeId(2),
+            others: vec![NodeId(1), NodeId(3)],
+        };
+        let kill = DashboardCommand::Act(NodeAction::Kill, NodeId(2));
+        let scenario = DashboardCommand::Run(Scenario::LeaderFailover);
+        for (command, cluster, line) in [
+            (&kill, "dev", "chronik-dev kill 2"),
+            (&kill, "orders", "chronik-dev kill 2 --cluster orders"),
+            (&isolate, "dev", "chronik-dev net partition 2 1,3"),
+            (&DashboardCommand::Heal, "dev", "chronik-dev net heal"),
+            (
+                &scenario,
+                "dev",
+                "chronik-dev scenario leader-failover --cluster dev",
+            ),
+        ] {
+            assert_eq!(command.command(cluster), line);
+        }
+    }
+}

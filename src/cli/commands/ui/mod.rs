@@ -1,0 +1,123 @@
+//! `ui`: the live dashboard, also shown by `up --ui`.
+//!
+//! `model` holds the state and handles messages and keys, and `view` draws the state; both are
+//! pure. `shell` has the terminal, the background tasks and the channel between them. The tasks use
+//! the same sources as other commands: the supervisor's control socket, the nodes' HTTP ports and
+//! their log files. The screen is redrawn only after a change.
+
+mod command;
+pub mod model;
+mod shell;
+mod view;
+
+use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
+use crate::cli::context::launch;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, termination_signals};
+use crate::cli::output::printer::{Format, Printer};
+use crate::supervisor::{ControlError, ControlErrorCode, StopOutcome, SupervisorProcess};
+use model::QuitChoice;
+use shell::{ExitReason, OwnedCluster};
+use view::Theme;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev ui",
+    after_long_help = "\
+Keys stop, kill, pause, restart and isolate the selected node, heal the links and run a scenario.
+The last lines show the equivalent commands. The chart of acks counts the committed records of all
+clients. `q` quits, and the cluster keeps running.
+
+Exit codes:
+  0  quit; the cluster keeps running
+  2  no terminal; `status -w` works without one
+  6  no such cluster, or not running
+
+Example:
+  chronik-dev ui --cluster orders"
+)]
+pub struct Args {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let cluster = args.cluster.choose(printer);
+    need_terminal(printer, &cluster)?;
+    watch(printer, &cluster)
+}
+
+/// Fails if stdout is not a terminal on which the dashboard can be drawn.
+pub fn need_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Failure> {
+    if printer.stdout.live() && printer.format == Format::Text {
+        return Ok(());
+    }
+    let message = "the dashboard needs a terminal that supports control codes";
+    Err(Failure::usage(message).hint(cluster.command("status -w")))
+}
+
+/// Shows a running cluster, and leaves it running.
+pub fn watch(printer: &Printer, cluster: &Cluster) -> CommandResult {
+    block_on(async {
+        // If the cluster is not running, fail before the dashboard takes over the screen.
+        cluster.connect().await?;
+        shell::run(cluster.name.clone(), theme(printer), None).await?;
+        Ok(Outcome::printed())
+    })
+}
+
+/// Shows a cluster that `up --ui` starts. On exit, the user chooses whether the cluster stops.
+pub async fn own(
+    printer: &Printer,
+    cluster: &Cluster,
+    launched: SupervisorProcess,
+) -> CommandResult {
+    let name = cluster.name.clone();
+    match shell::run(name, theme(printer), Some(launched)).await? {
+        ExitReason::Quit(QuitChoice::Detach, Some(owned)) => detach(printer, cluster, *owned).await,
+        ExitReason::Quit(QuitChoice::Stop, Some(owned)) => stop(printer, cluster, *owned).await,
+        ExitReason::ClusterEnded(Some(error)) => Err((*error).into()),
+        ExitReason::Quit(_, None) | ExitReason::ClusterEnded(None) => Ok(Outcome::printed()),
+    }
+}
+
+fn theme(printer: &Printer) -> Theme {
+    if printer.stdout.is_colored() {
+        Theme::Colored
+    } else {
+        Theme::Plain
+    }
+}
+
+/// Detaches from the cluster, like `up -d`. Prints the READY line if the cluster was ready.
+async fn detach(printer: &Printer, cluster: &Cluster, owned: OwnedCluster) -> CommandResult {
+    launch::detach(owned.launched).await?;
+    let (name, down) = (&cluster.name, cluster.command("down"));
+    printer.say(format!("cluster {name} keeps running; {down} stops it"));
+    let Some(status) = owned.ready else {
+        let up = cluster.command("up -d");
+        printer.say(format!("it is not ready yet; {up} waits for it"));
+        return Ok(Outcome::printed());
+    };
+    Ok(launch::reached(&status))
+}
+
+/// Stops the cluster, like the first Ctrl-C in `up`. The next Ctrl-C kills the nodes.
+async fn stop(printer: &Printer, cluster: &Cluster, owned: OwnedCluster) -> CommandResult {
+    let mut signals = termination_signals()?;
+    let name = &cluster.name;
+    printer.say(format!(
+        "stopping cluster {name}; Ctrl-C kills its nodes at once"
+    ));
+    let next = async || signals.next().await;
+    let stopped = owned.launched.stop_or_kill(next).await?;
+    printer.say("all nodes stopped");
+    if owned.ready.is_none() {
+        let message = "interrupted before it was ready";
+        return Err(ControlError::new(ControlErrorCode::Interrupted, message).into());
+    }
+    Ok(match stopped {
+        StopOutcome::Graceful => Outcome::printed(),
+        StopOutcome::Hurried => Outcome::printed().with_exit(Exit::Interrupted),
+    })
+}

@@ -1,0 +1,146 @@
+//! Runs the commands and the scenarios that the user starts with keys. The commands go to the
+//! supervisor's control socket.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::sync::mpsc::Sender;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::cli::commands::nodes;
+use crate::cli::commands::ui::command::DashboardCommand;
+use crate::cli::commands::ui::model::{CommandStatus, LastCommand, Message};
+use crate::cli::context::cluster::user_dirs;
+use crate::cli::output::outcome::Failure;
+use crate::cli::output::render::clock::time_of_day;
+use crate::model::NodeId;
+use crate::scenarios::ScenarioError;
+use crate::scenarios::catalog::Scenario;
+use crate::scenarios::checker::Conclusion;
+use crate::scenarios::runner::{CurrentRecorder, RunPlan, RunResult, Target, run as run_to_end};
+use crate::scenarios::workload::{ProgressSnapshot, Recorder};
+use crate::supervisor::{ClusterHandle, ClusterName, ControlError, Fault, Selector, locate};
+
+/// Interval at which a scenario's progress is read.
+const POLL_EVERY: Duration = Duration::from_millis(100);
+
+/// Runs a command and reports its result.
+pub async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Message>) {
+    let status = match request(&name, &command).await {
+        Ok(result) => CommandStatus::Done(result),
+        Err(error) => {
+            let failure = Failure::from(error);
+            let hint = failure.hints.first();
+            let hint = hint.map_or_else(String::new, |hint| format!("; {hint}"));
+            CommandStatus::Failed(format!("{}{hint}", failure.message))
+        }
+    };
+    report(command.command(name.as_str()), status, &outbox).await;
+}
+
+/// Sends the result of a command to the model.
+pub async fn report(command: String, status: CommandStatus, outbox: &Sender<Message>) {
+    let (at, command) = (time_of_day(), LastCommand { command, status });
+    drop(outbox.send(Message::CommandEnded { at, command }).await);
+}
+
+async fn request(name: &ClusterName, command: &DashboardCommand) -> Result<String, ControlError> {
+    let handle = ClusterHandle::connect(&user_dirs(), name).await?;
+    match command {
+        DashboardCommand::Act(action, node) => {
+            let select = Selector::Nodes(vec![*node]);
+            let acted = handle.act(*action, select, None).await?;
+            let warnings = acted.warnings.iter().map(|warning| format!("; {warning}"));
+            Ok(nodes::text(*action, &acted) + &warnings.collect::<String>())
+        }
+        DashboardCommand::Isolate { node, others } => {
+            let fault = isolation(*node, others);
+            let text = fault.to_string();
+            handle.break_links(fault, None).await?;
+            Ok(text)
+        }
+        DashboardCommand::Heal => {
+            handle.heal().await?;
+            Ok(String::from("all links are healed"))
+        }
+        DashboardCommand::Run(_) => unreachable!("`run_scenario` runs scenarios"),
+    }
+}
+
+fn isolation(node: NodeId, others: &[NodeId]) -> Fault {
+    let others = others.iter().copied().collect();
+    Fault::Partition(vec![BTreeSet::from([node]), others])
+}
+
+/// Runs a scenario on the cluster. When `stopped` becomes true, the scenario cleans up and ends.
+pub async fn run_scenario(
+    name: ClusterName,
+    scenario: Scenario,
+    stopped: watch::Receiver<bool>,
+    outbox: Sender<Message>,
+) {
+    let command = DashboardCommand::Run(scenario).command(name.as_str());
+    let plan = plan(name, &command);
+    let current_recorder = CurrentRecorder::new(None);
+    let mut running = pin!(run_to_end(&plan, scenario, stopped, &current_recorder));
+    let result = loop {
+        tokio::select! {
+            result = &mut running => break result,
+            () = sleep(POLL_EVERY) => {}
+        }
+        let snapshot = current_recorder.borrow().as_ref().map(Recorder::glance);
+        if let Some(snapshot) = snapshot {
+            let step = Message::Scenario(Some(step(scenario, &snapshot)));
+            drop(outbox.send(step).await);
+        }
+    };
+    report(command, status(result, plan.seed), &outbox).await;
+    drop(outbox.send(Message::Scenario(None)).await);
+}
+
+fn plan(name: ClusterName, command: &str) -> RunPlan {
+    let engine = locate(&user_dirs(), &name).map(|spec| spec.engine);
+    let plan = RunPlan::new(Target::Named(name), engine.unwrap_or_default(), user_dirs());
+    RunPlan {
+        repeat: format!("{command} --seed {}", plan.seed),
+        ..plan
+    }
+}
+
+fn step(scenario: Scenario, snapshot: &ProgressSnapshot) -> String {
+    let elapsed = snapshot.elapsed.as_secs_f64();
+    format!(
+        "{}: {}, {elapsed:.1} s, {} acked",
+        scenario.name(),
+        snapshot.step,
+        snapshot.acked
+    )
+}
+
+fn status(result: Result<RunResult, ScenarioError>, seed: u64) -> CommandStatus {
+    let report = match result {
+        Ok(result) => result.report,
+        Err(error) => return CommandStatus::Failed(error.to_string()),
+    };
+    let took = report.took.as_secs_f64();
+    let word = report.conclusion.word();
+    if report.conclusion == Conclusion::Pass {
+        return CommandStatus::Done(format!("{word} in {took:.1} s"));
+    }
+    let why = report.check.reasons.join("; ");
+    CommandStatus::Failed(format!("{word} in {took:.1} s: {why} (--seed {seed})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::commands::net::partition;
+
+    #[test]
+    fn an_isolated_node_leaves_the_others_together() {
+        let fault = isolation(NodeId(2), &[NodeId(1), NodeId(3)]);
+        assert_eq!(fault, partition(&["2", "1,3"]).unwrap());
+    }
+}

@@ -1,0 +1,99 @@
+//! Produces 100 records a second, so that the dashboard has acks to show. The topic has one
+//! partition, so the chart shows an outage as soon as this partition has no leader. The topic is
+//! not deleted at the end.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use tokio::sync::mpsc::Sender;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::commands::report;
+use crate::cli::commands::ui::model::{CommandStatus, Message, TestLoad};
+use crate::cli::context::cluster::user_dirs;
+use crate::cli::output::advice::command;
+use crate::client::ErrorCode;
+use crate::client::admin::{Admin, NewTopic};
+use crate::client::producer::{NewRecord, Producer, ProducerSettings};
+use crate::supervisor::{ClusterHandle, ClusterName, ControlError, locate, register_profiles};
+
+const TOPIC: &str = "ui-load";
+/// Interval between two records.
+const PACE: Duration = Duration::from_millis(10);
+const VALUE: [u8; 100] = [b'.'; 100];
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+/// Produces records until the future is dropped. Reports an error if it cannot start.
+pub async fn run(cluster: ClusterName, outbox: Sender<Message>) {
+    let opened = open(&cluster).await;
+    let status = match &opened {
+        Ok(_) => CommandStatus::Done(String::from("100 records a second; w stops it")),
+        Err(reason) => CommandStatus::Failed(reason.clone()),
+    };
+    let equivalent = command(cluster.as_str(), &format!("produce {TOPIC}"));
+    report(equivalent, status, &outbox).await;
+    match opened {
+        Ok(producer) => produce(producer).await,
+        Err(_) => drop(outbox.send(Message::Load(TestLoad::Off)).await),
+    }
+}
+
+/// The nodes' own addresses, so that the verdict about an application does not see this load.
+async fn brokers(cluster: &ClusterName) -> Result<Vec<SocketAddr>, ControlError> {
+    let supervisor = ClusterHandle::connect(&user_dirs(), cluster).await?;
+    let spec = locate(&user_dirs(), cluster)?;
+    register_profiles(&spec, Some(&supervisor));
+    let ports = spec.ports.0.iter();
+    Ok(ports
+        .map(|ports| (Ipv4Addr::LOCALHOST, ports.kafka).into())
+        .collect())
+}
+
+async fn open(cluster: &ClusterName) -> Result<Producer, String> {
+    let brokers = brokers(cluster).await.map_err(|error| error.to_string())?;
+    let mut last = String::from("there is no broker");
+    for broker in &brokers {
+        match create(*broker).await {
+            Ok(()) => {
+                let settings = ProducerSettings::new(brokers.clone(), TOPIC);
+                let opened = Producer::open(settings, ANSWER_WITHIN).await;
+                return opened.map_err(|error| error.to_string());
+            }
+            Err(reason) => last = reason,
+        }
+    }
+    Err(last)
+}
+
+async fn create(broker: SocketAddr) -> Result<(), String> {
+    let admin = Admin::connect(broker, ANSWER_WITHIN).await;
+    let admin = admin.map_err(|error| error.to_string())?;
+    let topic = NewTopic {
+        name: String::from(TOPIC),
+        partitions: Some(1),
+        ..NewTopic::default()
+    };
+    match admin.create_topic(topic).await {
+        Err(error) if error.code() != Some(ErrorCode::TOPIC_EXISTS) => Err(error.to_string()),
+        _ => Ok(()),
+    }
+}
+
+/// Queues a record at each tick, even if the cluster does not answer. If the dashboard was delayed,
+/// the ticks that it missed are skipped, so there is no burst of records.
+async fn produce(mut producer: Producer) {
+    let mut ticks = interval(PACE);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    loop {
+        let idle = !producer.is_busy();
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {
+                let record = NewRecord { key: None, value: Some(&VALUE) };
+                // If the producer is full, the record is dropped.
+                let _number = producer.push(0, record, Instant::now());
+            }
+            Some(_event) = producer.next(), if !idle => {}
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! CPU and memory usage of processes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::sampler::PolledNode;
+use crate::cli::commands::ui::model::ProcessUsage;
+use crate::model::NodeId;
+use crate::platform::ProcessInfo;
+
+/// Measures the memory of processes, and their CPU usage since the last measurement.
+#[derive(Debug, Default)]
+pub struct UsageMeter {
+    last: BTreeMap<u32, (Instant, Duration)>,
+}
+
+impl UsageMeter {
+    /// The current usage of the nodes' processes. Nodes without a process are left out.
+    pub fn measure(
+        &mut self,
+        nodes: &[PolledNode],
+        now: Instant,
+    ) -> BTreeMap<NodeId, ProcessUsage> {
+        let before = std::mem::take(&mut self.last);
+        let nodes = nodes.iter().filter_map(|node| Some((node.node, node.pid?)));
+        nodes
+            .filter_map(|(node, pid)| {
+                let process = ProcessInfo::of(pid)?;
+                let (busy, memory) = (process.cpu_time, process.resident_mib());
+                let cpu = before
+                    .get(&pid)
+                    .and_then(|last| percent(*last, (now, busy)));
+                self.last.insert(pid, (now, busy));
+                Some((node, ProcessUsage { cpu, memory }))
+            })
+            .collect()
+    }
+}
+
+fn percent(before: (Instant, Duration), now: (Instant, Duration)) -> Option<u32> {
+    let elapsed = now.0.duration_since(before.0).as_secs_f64();
+    let busy = now.1.saturating_sub(before.1).as_secs_f64();
+    (elapsed > 0.0).then(|| (busy / elapsed * 100.0).round() as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_of_work_in_two_is_half_a_core() {
+        let start = Instant::now();
+        let later = start + Duration::from_secs(2);
+        let half = percent((start, Duration::ZERO), (later, Duration::from_secs(1)));
+        assert_eq!(half, Some(50));
+    }
+}

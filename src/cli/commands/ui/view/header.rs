@@ -1,0 +1,60 @@
+//! Draws the first line: the cluster's name and state.
+
+use ratatui::Frame;
+use ratatui::layout::Rect;
+use ratatui::text::{Line, Span};
+
+use super::{Theme, bold};
+use crate::cli::commands::ui::model::{ClusterConnection, Model, Ownership, TestLoad};
+use crate::cli::output::render::{Tone, tables};
+use crate::supervisor::ClusterStatus;
+
+pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
+    let mut spans = vec![
+        theme.span(Tone::Notice, " chronik-dev "),
+        bold(format!(" {} ", model.cluster)),
+        Span::raw(" "),
+    ];
+    match &model.connection {
+        ClusterConnection::Connected(status) => {
+            let (tone, word) = tables::cluster_state(status.state);
+            spans.push(theme.span(tone, word));
+            spans.push(Span::raw(facts(status)));
+        }
+        ClusterConnection::Connecting if model.ownership == Ownership::Ours => {
+            spans.push(theme.span(Tone::Notice, "◌ starting"));
+        }
+        ClusterConnection::Connecting => spans.push(theme.span(Tone::Notice, "◌ connecting")),
+        ClusterConnection::Lost(_) => spans.push(theme.span(Tone::Bad, "✗ no cluster")),
+    }
+    if model.load == TestLoad::On {
+        spans.push(theme.span(Tone::Notice, "  ▶ load"));
+    }
+    if let Some(status) = model.status() {
+        let used: usize = spans.iter().map(Span::width).sum();
+        let room = usize::from(area.width).saturating_sub(used);
+        spans.push(theme.span(Tone::Quiet, addresses(&status.bootstrap, room)));
+    }
+    frame.render_widget(Line::from(spans), area);
+}
+
+/// All addresses if they fit, otherwise the first one. An address is never cut.
+fn addresses(bootstrap: &str, room: usize) -> String {
+    let first = bootstrap.split(',').next().unwrap_or_default();
+    let choices = [format!("  {bootstrap}"), format!("  {first},…")];
+    let fitting = choices
+        .into_iter()
+        .find(|text| text.chars().count() <= room);
+    fitting.unwrap_or_default()
+}
+
+fn facts(status: &ClusterStatus) -> String {
+    let leader = tables::leader(status);
+    let ready = status.ready_nodes();
+    let links = if status.direct { "  links direct" } else { "" };
+    let kind = if status.ephemeral { "  ephemeral" } else { "" };
+    format!(
+        "  {leader}  {ready}/{} nodes ready{links}{kind}",
+        status.nodes.len()
+    )
+}

@@ -1,0 +1,187 @@
+//! `up` for a cluster that is running: starts the nodes that are down, as `docker compose up` does.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::{Args, LOOK_AGAIN};
+use crate::cli::context::cluster::user_dirs;
+use crate::cli::context::launch::reached;
+use crate::cli::output::advice::command;
+use crate::cli::output::outcome::{CommandResult, Failure};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::tables;
+use crate::supervisor::{
+    AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
+    LaunchRequest, LinkMode, NodeState, NodeView, Problem, locate, refuse_contradiction,
+    stuck_groups,
+};
+
+/// One of our own nodes that runs and is not ready after this time waits for the end of a network fault.
+/// Without `--timeout`, `up` then gives up.
+const DESPITE_FAULT_WITHIN: Duration = Duration::from_secs(3);
+
+/// Makes a running cluster ready, and prints the READY line.
+pub async fn attach(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
+    let deadline = Instant::now() + request.timeout;
+    let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;
+    refuse_contradiction(&user_dirs(), request)
+        .map_err(|error| error.with_advice(&request.cluster))?;
+    printer.say(format!("cluster {} is already running", request.cluster));
+    let before = without_stopping_nodes(&handle, deadline).await?;
+    for node in &before.nodes {
+        match node.state {
+            NodeState::Exited => printer.say(format!("starting {}", node.name)),
+            NodeState::Paused => printer.say(format!("resuming {}", node.name)),
+            _ => {}
+        }
+    }
+    let loss = handle.dir().loss_of_all_data();
+    handle.start_all().await?;
+    let status = until_ready(&handle, args, deadline).await?;
+    let warnings = not_ready(&status)
+        .chain(unmet(request, &status))
+        .chain(loss);
+    Ok(reached(&status).with_warnings(warnings.collect()))
+}
+
+/// A node that is stopping can be started only after it has exited.
+async fn without_stopping_nodes(
+    handle: &ClusterHandle,
+    deadline: Instant,
+) -> Result<ClusterStatus, Failure> {
+    loop {
+        let status = handle.nodes().await?;
+        let is_stopping = |node: &NodeView| node.state == NodeState::Stopping;
+        if !status.nodes.iter().any(is_stopping) || Instant::now() > deadline {
+            return Ok(status);
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+}
+
+async fn until_ready(
+    handle: &ClusterHandle,
+    args: &Args,
+    deadline: Instant,
+) -> Result<ClusterStatus, Failure> {
+    let (began, engine) = (
+        Instant::now(),
+        locate(&user_dirs(), &args.cluster.named().name)?.engine,
+    );
+    // The dashboard shows what is not ready.
+    let wait = if args.ui {
+        AwaitedNodes::None
+    } else {
+        args.wait
+    };
+    loop {
+        let mut status = handle.nodes().await?;
+        let required = wait.required(status.nodes.len());
+        let seems_ready = status.ready_nodes() >= required;
+        if seems_ready && required > 0 {
+            handle.confirm_ready(&mut status, &engine).await;
+        }
+        if required == 0 || status.took_ms.is_some() && status.ready_nodes() >= required {
+            return Ok(status);
+        }
+        if status.state == ClusterState::Stopping {
+            return Err(
+                ControlError::new(ControlErrorCode::NotRunning, "the cluster is stopping").into(),
+            );
+        }
+        let can_run = status.nodes.iter().filter(|node| !node.died).count();
+        if let Some(node) = status
+            .nodes
+            .iter()
+            .find(|node| node.died)
+            .filter(|_| can_run < required)
+        {
+            return Err(node.start_error(&status.cluster).into());
+        }
+        let is_starting = status
+            .nodes
+            .iter()
+            .any(|node| node.state == NodeState::Starting);
+        let gives_up = has_lasting_link_fault(&status)
+            && !is_starting
+            && !seems_ready
+            && args.timeout.is_none()
+            && status.engine.is_none()
+            && began.elapsed() > DESPITE_FAULT_WITHIN;
+        if Instant::now() > deadline || gives_up {
+            return Err(too_few_ready(&status).await);
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+}
+
+/// Only faults of the links between nodes have an id.
+fn has_lasting_link_fault(status: &ClusterStatus) -> bool {
+    let mut faults = status.faults.iter();
+    faults.any(|fault| fault.id.is_some() && fault.ends_in_ms.is_none())
+}
+
+/// One line for each node that is not ready.
+fn not_ready(status: &ClusterStatus) -> impl Iterator<Item = String> {
+    let nodes = status.nodes.iter().filter(|node| !node.is_ready());
+    nodes.map(|node| format!("{}: {}", node.name, tables::node_state(node).1))
+}
+
+async fn too_few_ready(status: &ClusterStatus) -> Failure {
+    let message = format!(
+        "cluster {} is running, but only {} of its {} nodes are ready",
+        status.cluster,
+        status.ready_nodes(),
+        status.nodes.len()
+    );
+    let error = ControlError::new(ControlErrorCode::NotReady, message);
+    let mut error = not_ready(status).fold(error, ControlError::fact);
+    if has_lasting_link_fault(status) {
+        let heal = command(&status.cluster, "net heal");
+        error = error.hint(format!("{heal} ends the network faults"));
+    }
+    if !stuck_groups(status).await.is_empty() {
+        let repair = command(&status.cluster, "repair");
+        error = error.hint(format!(
+            "{repair} shows what is lost, without changing anything"
+        ));
+    }
+    error
+        .with_problem(&status.cluster, Problem::ActionTimeout)
+        .into()
+}
+
+/// Returns a warning if the running cluster does not use the requested settings or direct links.
+/// The warning contains the commands that restart the cluster with them.
+fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
+    let spec = locate(&user_dirs(), &request.cluster).ok()?;
+    let sets = request.settings.missing_in(&spec.settings);
+    let mut words: Vec<String> = sets
+        .map(|(key, value)| format!("--set {key}={value}"))
+        .collect();
+    if request.links == LinkMode::Direct && !status.direct {
+        words.push("--direct".into());
+    }
+    if request.client_links && spec.client_links.is_none() {
+        words.push("--client-links".into());
+    }
+    let stored = spec.containers.as_ref().map(|listener| listener.address);
+    let asked = request.containers.as_ref().map(|listener| listener.address);
+    if let Some(address) = asked.filter(|_| asked != stored) {
+        words.push(format!("--listen-containers={address}"));
+    }
+    if request
+        .engine
+        .as_ref()
+        .is_some_and(|engine| *engine != spec.engine)
+    {
+        words.push("--engine ENGINE".into());
+    }
+    let words = words.join(" ");
+    (!words.is_empty()).then(|| {
+        let down = command(&status.cluster, "down");
+        let up = command(&status.cluster, &format!("up -d {words}"));
+        format!("{words} does not apply to a running cluster; {down}, then {up}")
+    })
+}

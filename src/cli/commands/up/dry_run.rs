@@ -1,0 +1,42 @@
+//! `up --dry-run`: shows what would be started.
+
+use serde_json::json;
+
+use crate::cli::context::cluster::user_dirs;
+use crate::cli::output::outcome::{CommandResult, Outcome};
+use crate::cli::output::render::tables;
+use crate::supervisor::{ClusterDir, DryRun, LaunchRequest, LinkMode, dry_run};
+
+pub fn plan(request: &LaunchRequest) -> CommandResult {
+    let plan =
+        dry_run(&user_dirs(), request).map_err(|error| error.with_advice(&request.cluster))?;
+    let data = json!({
+        "cluster": request.cluster,
+        "stored": plan.stored,
+        "nodes": plan.ports.0.len(),
+        "bootstrap": plan.ports.bootstrap(),
+        "directory": plan.directory.as_ref().map(ClusterDir::path),
+        "links": plan.links,
+        "settings": request.settings,
+        "ports": tables::planned(&plan.ports),
+    });
+    let text = plan_text(request, &plan);
+    Ok(Outcome::new(data)
+        .with_text(text)
+        .with_warnings(plan.notices))
+}
+
+fn plan_text(request: &LaunchRequest, plan: &DryRun) -> String {
+    let stored = if plan.stored { "stored" } else { "new" };
+    let links = match plan.links {
+        LinkMode::Relayed => "through relays",
+        LinkMode::Direct => "direct",
+    };
+    format!(
+        "{stored} cluster {}, {} nodes, links {links}, bootstrap {}\n{}",
+        request.cluster,
+        plan.ports.0.len(),
+        plan.ports.bootstrap(),
+        tables::plan(&plan.ports)
+    )
+}

@@ -1,0 +1,351 @@
+//! `up`: starts a cluster in the foreground or detached, or starts the missing nodes of one that runs.
+
+mod attach;
+mod dry_run;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::FalseyValueParser;
+use tokio::sync::{broadcast, oneshot};
+use tokio::time::{Instant, sleep};
+
+use super::ui;
+use crate::cli::context::client_options::ClientArgs;
+use crate::cli::context::cluster::{ClusterNameArgs, user_dirs};
+use crate::cli::context::cluster_options::ClusterOptions;
+use crate::cli::context::launch::{detach, reached, ready, ready_line, start};
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::{Format, Printer};
+use crate::cli::output::render::progress::StartProgress;
+use crate::cli::output::{environment, render};
+use crate::model::parse_duration;
+use crate::ports::{PlanPolicy, SearchPortUse};
+use crate::supervisor::{
+    AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
+    LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit, find, locate, supervise, sweep,
+};
+use attach::attach;
+
+/// Polling interval while a stopping cluster still holds its lock.
+const LOOK_AGAIN: Duration = Duration::from_millis(5);
+
+/// `CHRONIK_<FLAG>` sets any flag. A flag on the command line overrides it.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev up --nodes 3",
+    after_long_help = "\
+CHRONIK_<FLAG> sets any flag (CHRONIK_NODES=5). A flag on the command line overrides it.
+
+Exit codes:
+  0    the cluster was ready, then stopped by `down` or one Ctrl-C; with -d: it is ready
+  2    usage error, or the options contradict the stored cluster
+  3    not ready within --timeout
+  4    a node exited while starting
+  5    a port, a directory or another precondition
+  8    the cluster directory is locked and its supervisor does not answer
+  130  interrupted before it was ready, or killed by a second Ctrl-C
+
+Examples:
+  chronik-dev up --nodes 3
+  chronik-dev up -d --cluster orders --set num.partitions=6
+  chronik-dev up --ephemeral --port-base 12092 --json"
+)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a flag of the command line"
+)]
+pub struct Args {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+    /// Run in the background; return when the cluster is ready
+    #[arg(short, long, env = "CHRONIK_DETACH", value_parser = FalseyValueParser::new())]
+    detach: bool,
+    /// Remove all data when the cluster stops
+    #[arg(long, env = "CHRONIK_EPHEMERAL", value_parser = FalseyValueParser::new(),
+          conflicts_with = "data_dir")]
+    ephemeral: bool,
+    /// Store the cluster in this directory
+    #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Disable search
+    #[arg(long, env = "CHRONIK_NO_SEARCH", value_parser = FalseyValueParser::new())]
+    no_search: bool,
+    /// Nodes that must be ready
+    #[arg(long, env = "CHRONIK_WAIT", value_enum, default_value_t = AwaitedNodes::All, value_name = "WHO")]
+    wait: AwaitedNodes,
+    /// Time limit for becoming ready [default: 60s, or that of the engine]
+    #[arg(long, env = "CHRONIK_TIMEOUT", value_name = "TIME", value_parser = parse_duration)]
+    timeout: Option<Duration>,
+    /// Connect nodes directly, without the relays that `net` needs
+    #[arg(long, env = "CHRONIK_DIRECT", value_parser = FalseyValueParser::new())]
+    direct: bool,
+    /// Show the dashboard; on exit it asks whether to stop the cluster
+    #[arg(long, env = "CHRONIK_UI", value_parser = FalseyValueParser::new(),
+          conflicts_with_all = ["detach", "dry_run"])]
+    ui: bool,
+    /// Show what would be started, and start nothing
+    #[arg(long, env = "CHRONIK_DRY_RUN", value_parser = FalseyValueParser::new())]
+    dry_run: bool,
+    /// Stop the cluster when stdin is closed, so that it ends with the process that started it
+    #[arg(long, env = "CHRONIK_UNTIL_STDIN_CLOSES", value_parser = FalseyValueParser::new(), conflicts_with_all = ["detach", "ui"])]
+    until_stdin_closes: bool,
+    #[command(flatten)]
+    options: ClusterOptions,
+    #[command(flatten)]
+    clients: ClientArgs,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let request = args.request(printer)?;
+    let cluster = args.cluster.named();
+    if args.dry_run {
+        return dry_run::plan(&request);
+    }
+    if request
+        .containers
+        .as_ref()
+        .is_some_and(|listener| listener.address.is_unspecified())
+    {
+        printer.warn("warning: --listen-containers=0.0.0.0 opens ports on all addresses, without authentication");
+    }
+    if args.ui {
+        ui::need_terminal(printer, &cluster)?;
+    }
+    if let Ok(removed) = sweep(&user_dirs()) {
+        for name in removed {
+            printer.say(format!(
+                "removed ephemeral cluster {name}, whose supervisor no longer runs"
+            ));
+        }
+    }
+    if is_running(&request) {
+        let attached = block_on(attach(printer, args, &request));
+        match attached {
+            Ok(ready) if args.ui => return ui::watch(printer, &cluster).map(|_left| ready),
+            Err(failure) if failure.code == ControlErrorCode::NotRunning.as_str() => {}
+            attached => return attached,
+        }
+        // The cluster was stopping: wait until it has stopped, then start it again.
+        block_on(until_gone(&request))?;
+    }
+    if environment::is_cluster_of_run(&request.cluster) {
+        return Err(ended_cluster_of_run(&request));
+    }
+    if args.ui {
+        return block_on(async {
+            let launched = start(&request).await?;
+            ui::own(printer, &cluster, launched).await
+        });
+    }
+    if args.detach {
+        block_on(detached(printer, args, &request))
+    } else {
+        foreground(printer, args, &request)
+    }
+}
+
+/// A new cluster of this name would be empty, have other ports, and outlive `run`.
+fn ended_cluster_of_run(request: &LaunchRequest) -> Failure {
+    let message = format!(
+        "cluster {} belongs to `run`, and was removed when it stopped",
+        request.cluster
+    );
+    Failure::new(Exit::Precondition, "PRECONDITION", message)
+        .hint("to restart the cluster of `run`, use `stop all` and `start all` in place of `down` and `up`")
+}
+
+fn is_running(request: &LaunchRequest) -> bool {
+    find(&user_dirs(), &request.cluster).is_some_and(|dir| dir.is_locked())
+}
+
+async fn until_gone(request: &LaunchRequest) -> Result<(), Failure> {
+    let deadline = Instant::now() + request.timeout;
+    while is_running(request) {
+        if Instant::now() > deadline {
+            let message = format!("cluster {} does not stop", request.cluster);
+            return Err(ControlError::new(ControlErrorCode::Locked, message).into());
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+    Ok(())
+}
+
+impl Args {
+    fn request(&self, printer: &Printer) -> Result<LaunchRequest, Failure> {
+        let engine = self.options.engine.installed(printer)?;
+        let stored = || {
+            Some(
+                locate(&user_dirs(), &self.cluster.named().name)
+                    .ok()?
+                    .engine,
+            )
+        };
+        let running = engine.clone().or_else(stored).unwrap_or_default();
+        let like = self
+            .clients
+            .like
+            .and_then(|it| it.setting(printer, &running));
+        // The test libraries start such clusters, and leave the well-known ports to the user's own.
+        let is_for_test = self.ephemeral && self.until_stdin_closes;
+        Ok(LaunchRequest {
+            client_links: self.clients.client_links,
+            containers: self.clients.containers()?,
+            engine,
+            cluster: self.cluster.named().name,
+            nodes: self.options.nodes,
+            home: self.home()?,
+            ports: self.options.ports(if is_for_test {
+                PlanPolicy::Random
+            } else {
+                PlanPolicy::Default
+            }),
+            search: if self.no_search {
+                SearchPortUse::Off
+            } else {
+                SearchPortUse::On
+            },
+            links: if self.direct {
+                LinkMode::Direct
+            } else {
+                LinkMode::Relayed
+            },
+            settings: self.options.settings(&running, like)?,
+            wait: self.wait,
+            timeout: self.timeout.unwrap_or_else(|| running.ready_within()),
+        })
+    }
+
+    fn home(&self) -> Result<DataLocation, Failure> {
+        match &self.data_dir {
+            _ if self.ephemeral => Ok(DataLocation::Ephemeral),
+            None => Ok(DataLocation::Default),
+            // The path becomes part of JSON.
+            Some(path) if path.to_str().is_none() => Err(Failure::usage(format!(
+                "--data-dir {} is not valid UTF-8",
+                path.display()
+            ))
+            .hint("choose another directory")),
+            Some(path) => std::path::absolute(path)
+                .map(DataLocation::Chosen)
+                .map_err(|source| {
+                    Failure::system(format!("cannot use {}", path.display()), &source)
+                }),
+        }
+    }
+}
+
+/// Runs the supervisor in this process until the cluster is stopped.
+fn foreground(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
+    nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
+    let spawner = Spawner::own()
+        .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
+    let events_to = printer.clone();
+    let listen = move |events| watch(events_to, events);
+    let closed = args.until_stdin_closes.then(stdin_closed);
+    let gone = async {
+        match closed {
+            Some(closed) => drop(closed.await),
+            None => std::future::pending().await,
+        }
+    };
+    match supervise(&user_dirs(), spawner, request, listen, gone) {
+        Ok(SupervisorExit::Asked | SupervisorExit::Interrupted) => Ok(Outcome::printed()),
+        Ok(SupervisorExit::Killed) => Ok(Outcome::printed().with_exit(Exit::Interrupted)),
+        Ok(SupervisorExit::Failed(error)) => Err(error.into()),
+        Err(StartError::Running(..)) => block_on(attach(printer, args, request)),
+        Err(error) => Err(error.with_advice(&request.cluster).into()),
+    }
+}
+
+/// Reads on a thread of its own, because the runtime would wait for the read when it shuts down.
+fn stdin_closed() -> oneshot::Receiver<std::io::Result<u64>> {
+    let (sender, closed) = oneshot::channel();
+    std::thread::spawn(|| sender.send(std::io::copy(&mut std::io::stdin(), &mut std::io::sink())));
+    closed
+}
+
+/// Shows events on stderr. Prints the READY line on stdout when the cluster is ready.
+async fn watch(printer: Printer, mut events: broadcast::Receiver<ClusterEvent>) {
+    let mut progress = StartProgress::new(&printer);
+    loop {
+        let event = tokio::select! {
+            event = events.recv() => event,
+            () = progress.tick() => continue,
+        };
+        match event {
+            Ok(event) => {
+                progress.on(&event);
+                if let ClusterEvent::Ready { status } = &event {
+                    // The error is ignored: a closed stdout must not stop the cluster.
+                    drop(print_ready(&printer, status));
+                }
+            }
+            Err(broadcast::error::RecvError::Lagged(_)) => {}
+            Err(broadcast::error::RecvError::Closed) => return,
+        }
+    }
+}
+
+fn print_ready(printer: &Printer, status: &ClusterStatus) -> Result<(), Failure> {
+    match printer.format {
+        Format::Text => printer.line(ready_line(status)),
+        Format::Json => {
+            let outcome = Outcome::new(render::to_json(status));
+            Printer::raw(&render::envelope(&printer.command, &outcome))
+        }
+    }
+}
+
+/// Runs the supervisor in another process and returns when the cluster is ready.
+async fn detached(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
+    let launched = start(request).await?;
+    match ready(printer, launched).await {
+        Ok((launched, status)) => {
+            detach(launched).await?;
+            Ok(reached(&status))
+        }
+        Err(error) if error.code == ControlErrorCode::AlreadyRunning => {
+            attach(printer, args, request).await
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::ClusterId;
+    use crate::supervisor::ClusterState;
+
+    #[test]
+    fn the_ready_line_is_stable() {
+        let status = ClusterStatus {
+            engine: None,
+            container_bootstrap: None,
+            cluster: "dev".into(),
+            state: ClusterState::Ready,
+            cluster_id: ClusterId::random(),
+            leader: Some("node-1".into()),
+            term: Some(1),
+            took_ms: Some(212.4),
+            phases: Vec::new(),
+            bootstrap: "127.0.0.1:9092,127.0.0.1:9192".into(),
+            nodes: Vec::new(),
+            faults: Vec::new(),
+            leaderless_partitions: Vec::new(),
+            retries: Vec::new(),
+            losses: Vec::new(),
+            direct: false,
+            ephemeral: false,
+            supervisor_pid: 1,
+            directory: "/d".into(),
+        };
+        assert_eq!(
+            ready_line(&status),
+            "STARTED cluster=dev nodes=0 leader=node-1 took=0.21s \
+             bootstrap=127.0.0.1:9092,127.0.0.1:9192"
+        );
+    }
+}

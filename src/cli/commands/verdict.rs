@@ -1,0 +1,201 @@
+//! `verdict`: checks what the clients of a running cluster have done. `run` ends with the same check.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
+use crate::cli::context::duration::millis;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::Style;
+use crate::model::{defaults, parse_duration};
+use crate::scenarios::ScenarioError;
+use crate::scenarios::application::report::{
+    ApplicationReport, FindingKind, NOT_VISIBLE, Severity,
+};
+use crate::scenarios::application::rule::Rule;
+use crate::scenarios::application::{VerdictOptions, verdict};
+use crate::scenarios::checker::Conclusion;
+use crate::scenarios::report::application_html;
+use crate::supervisor::escape;
+
+pub const PAGE: &str = "report.html";
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev verdict --expect 'orders -> invoices'",
+    after_long_help = "\
+The cluster must have been started with --client-links. The verdict covers the time since then.
+
+Exit codes:
+  0  no error was found
+  1  an error was found
+  5  the cluster runs without --client-links
+  6  no such cluster, or not running
+  7  inconclusive: no traffic, or something could not be read
+
+Example:
+  chronik-dev verdict --expect 'orders.id => invoices.order_id' --strict --report out"
+)]
+pub struct Args {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+    #[command(flatten)]
+    verdict: VerdictArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct VerdictArgs {
+    /// 'A -> B': each key of topic A is in topic B; '=>': exactly once; 'A.id -> B.order_id': JSON fields
+    #[arg(long, value_name = "RULE", help_heading = "Verdict")]
+    expect: Vec<Rule>,
+    /// Count warnings as errors
+    #[arg(long, help_heading = "Verdict")]
+    strict: bool,
+    /// Never count these findings as errors
+    #[arg(
+        long,
+        value_name = "KIND",
+        value_delimiter = ',',
+        help_heading = "Verdict"
+    )]
+    allow: Vec<FindingKind>,
+    /// Longest wait until the topics are quiet [default: 10s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = "Verdict")]
+    settle: Option<Duration>,
+    /// Write report.html to this directory
+    #[arg(long, value_name = "DIR", help_heading = "Verdict")]
+    pub report: Option<PathBuf>,
+}
+
+impl VerdictArgs {
+    pub fn are_given(&self) -> bool {
+        self.strict
+            || self.settle.is_some()
+            || self.report.is_some()
+            || !self.expect.is_empty()
+            || !self.allow.is_empty()
+    }
+
+    pub fn options(&self) -> VerdictOptions {
+        VerdictOptions {
+            rules: self.expect.clone(),
+            strict: self.strict,
+            allowed: self.allow.clone(),
+            settle: self.settle.unwrap_or(defaults::SETTLE),
+            ..VerdictOptions::default()
+        }
+    }
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let report = block_on(check(
+        &args.cluster.choose(printer),
+        &args.verdict.options(),
+    ))?;
+    Ok(outcome(printer, &report, args.verdict.report.as_deref()))
+}
+
+pub async fn check(
+    cluster: &Cluster,
+    options: &VerdictOptions,
+) -> Result<ApplicationReport, Failure> {
+    let report = verdict(&cluster.connect().await?, &cluster.spec()?, options).await;
+    report.map_err(|error| match error {
+        ScenarioError::Control(error) => error.into(),
+        other => Failure::new(Exit::Inconclusive, "INCONCLUSIVE", other.to_string()).hint(format!(
+            "{} shows what is not healed",
+            cluster.command("faults")
+        )),
+    })
+}
+
+/// Also writes the web page to `directory`. If that fails, the verdict is printed with a warning.
+pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<&Path>) -> Outcome {
+    let (mut page, mut warnings) = (None, Vec::new());
+    if let Some(directory) = directory {
+        let path = directory.join(PAGE);
+        match std::fs::create_dir_all(directory)
+            .and_then(|()| std::fs::write(&path, application_html(report)))
+        {
+            Ok(()) => page = Some(path.display().to_string()),
+            Err(error) => warnings.push(format!("cannot write {}: {error}", path.display())),
+        }
+    }
+    let text = text(report, page.as_deref(), printer.stdout);
+    let outcome = Outcome::new(data(report, page.as_deref(), &text))
+        .with_text(text)
+        .with_warnings(warnings);
+    let (exit, code) = match report.conclusion() {
+        Conclusion::Pass => return outcome,
+        Conclusion::Fail => (Exit::Failed, "APPLICATION_FAILED"),
+        _ => (Exit::Inconclusive, "INCONCLUSIVE"),
+    };
+    let worst = &report.findings[0];
+    outcome.with_error(Failure::new(
+        exit,
+        code,
+        format!("{}: {}", worst.subject, worst.message),
+    ))
+}
+
+fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
+    let faults = report.traffic.faults.iter().map(|fault| {
+        json!({
+            "fault": fault.name,
+            "began_ms": millis(fault.began),
+            "ended_ms": fault.ended.map(millis),
+            "election_ms": fault.election.map(millis),
+        })
+    });
+    json!({
+        "verdict": report.conclusion().name(),
+        "clients": report.clients.iter().filter(|it| it.is_active()).collect::<Vec<_>>(),
+        "rules": report.rules,
+        "findings": report.findings,
+        "faults": faults.collect::<Value>(),
+        "not_visible": NOT_VISIBLE,
+        "report": page,
+        "text": console::strip_ansi_codes(text),
+    })
+}
+
+/// Names and keys come from clients, so their control characters are escaped.
+fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String {
+    let mut lines = vec![style.magenta("YOUR APPLICATION")];
+    for section in report.sections() {
+        lines.push(format!("  {}", style.bold(&escape(&section.title))));
+        lines.extend(
+            section
+                .facts
+                .iter()
+                .map(|(label, text)| format!("    {label:<10} {}", escape(text))),
+        );
+        for finding in section.findings {
+            let label = format!("{:<10}", finding.severity.label());
+            let label = if finding.severity == Severity::Error {
+                style.red(&label)
+            } else {
+                style.yellow(&label)
+            };
+            lines.push(format!("    {label} {}", escape(&finding.message)));
+            lines.extend(
+                finding
+                    .details
+                    .iter()
+                    .map(|it| format!("      {}", escape(it))),
+            );
+        }
+    }
+    lines.push(style.dim(&format!("    {:<10} {}", "not seen", NOT_VISIBLE[0])));
+    let word = match report.conclusion() {
+        Conclusion::Pass => style.green("PASS"),
+        Conclusion::Fail => style.red("FAIL"),
+        other => style.yellow(&other.word()),
+    };
+    lines.push(page.map_or(word.clone(), |page| format!("{word}   {page}")));
+    lines.join("\n")
+}

@@ -1,0 +1,106 @@
+//! `verify HISTORY`: checks a recorded history again, offline.
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render;
+use crate::scenarios::catalog::complete_older_header;
+use crate::scenarios::checker::{
+    CheckReport, InvariantReport, InvariantResult, Verdict, check_history,
+};
+use crate::scenarios::history::{History, millis, read_history};
+use crate::supervisor::escape;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev verify report/history.jsonl",
+    after_long_help = "`scenario --report DIR` writes the history to DIR. The result is the same as that of \
+the scenario.\n\n\
+Exit codes:\n  0  no invariant was violated\n  1  an invariant was violated\n  2  usage error\n  5  the file is missing, or is not a history\n  \
+7  too little data to decide\n\n\
+Example:\n  chronik-dev verify report/history.jsonl --json"
+)]
+pub struct Args {
+    /// History file, in JSON lines
+    #[arg(value_name = "HISTORY")]
+    history: PathBuf,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let mut history = load(args)?;
+    complete_older_header(&mut history.header);
+    let judgement = check_history(&history);
+    let text = render::judgement::text(&history.header, &judgement, printer.stdout);
+    let outcome = Outcome::new(json(&history, &judgement)).with_text(text);
+    Ok(match error(&history, &judgement) {
+        Some(failure) => outcome.with_error(failure),
+        None => outcome,
+    })
+}
+
+fn error(history: &History, judgement: &CheckReport) -> Option<Failure> {
+    let (exit, code) = match judgement.verdict {
+        Verdict::Passed => return None,
+        Verdict::Failed => (Exit::Failed, "LAW_BROKEN"),
+        Verdict::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
+        Verdict::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
+    };
+    let of = |result| {
+        let invariants = judgement.invariants.iter();
+        let invariants =
+            invariants.filter(move |verdict: &&InvariantReport| verdict.result == result);
+        invariants
+            .map(|verdict| verdict.invariant.name())
+            .collect::<Vec<_>>()
+    };
+    let details =
+        json!({"broken": of(InvariantResult::Failed), "unknown": of(InvariantResult::Unknown)});
+    let message = judgement.reasons.join("\n");
+    let failure = Failure::new(exit, code, message).with_details(details);
+    Some(failure.hint(format!("repeat it: {}", history.header.repeat)))
+}
+
+fn load(args: &Args) -> Result<History, Failure> {
+    let name = escape(&args.history.display().to_string());
+    let file = File::open(&args.history).map_err(|source| {
+        let message = format!("cannot open the history {name}: {source}");
+        Failure::new(Exit::Precondition, "NO_HISTORY", message)
+            .hint("chronik-dev scenario NAME --report DIR writes one as DIR/history.jsonl")
+    })?;
+    read_history(file).map_err(|error| {
+        let message = format!("{name} is not a history file");
+        Failure::new(Exit::Precondition, "BAD_HISTORY", message)
+            .fact(format!("caused by: {}", escape(&error.to_string())))
+            .hint("chronik-dev scenario NAME --report DIR writes one as DIR/history.jsonl")
+    })
+}
+
+fn json(history: &History, judgement: &CheckReport) -> Value {
+    let invariants: Vec<Value> = judgement.invariants.iter().map(law).collect();
+    let anomalies: Vec<_> = judgement.violations().collect();
+    json!({
+        "scenario": history.header.scenario,
+        "seed": history.header.seed,
+        "target": history.header.target,
+        "took_ms": history.end.map(|end| millis(end.at.duration())),
+        "verdict": judgement.verdict,
+        "reasons": judgement.reasons,
+        "laws": invariants,
+        "counts": judgement.counts,
+        "anomalies": anomalies,
+    })
+}
+
+fn law(verdict: &InvariantReport) -> Value {
+    json!({
+        "law": verdict.invariant,
+        "result": verdict.result,
+        "examined": verdict.examined,
+        "broken": verdict.broken,
+        "remarks": verdict.remarks,
+    })
+}

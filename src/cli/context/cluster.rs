@@ -1,0 +1,178 @@
+//! The `--cluster` option, and the exit codes of supervisor errors.
+
+use std::path::Path;
+
+use crate::cli::output::advice::{advice, command};
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::printer::{Format, Printer};
+use crate::model::{ClusterSpec, NodeId};
+use crate::supervisor::{
+    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Selector, UserDirs,
+    find, leader_for, list, locate,
+};
+
+#[derive(Debug, Clone, clap::Args)]
+pub struct ClusterNameArgs {
+    /// Cluster name [default: dev]
+    #[arg(long, value_name = "NAME", env = "CHRONIK_CLUSTER")]
+    cluster: Option<ClusterName>,
+}
+
+impl ClusterNameArgs {
+    /// The cluster named by `--cluster`, by default `dev`. If `dev` does not exist and exactly one
+    /// cluster is running, the default is that cluster.
+    pub fn choose(&self, printer: &Printer) -> Cluster {
+        let named = self.named();
+        if self.cluster.is_some() || find(&user_dirs(), &named.name).is_some() {
+            return named;
+        }
+        // An error is ignored here: the command reads the same directories later and reports it.
+        let mut running = clusters().unwrap_or_default();
+        running.retain(|entry| entry.dir.is_locked());
+        if running.len() != 1 {
+            return named;
+        }
+        let name = running.remove(0).name;
+        if printer.format == Format::Text {
+            printer.say(format!(
+                "using cluster {name}, the only one that is running"
+            ));
+        }
+        Cluster { name }
+    }
+
+    /// The cluster named by `--cluster`, by default `dev`. Commands that create clusters or delete
+    /// data use this function, because [`choose`](Self::choose) may return another cluster.
+    pub fn named(&self) -> Cluster {
+        let dev = || "dev".parse().expect("the name is valid");
+        Cluster {
+            name: self.cluster.clone().unwrap_or_else(dev),
+        }
+    }
+}
+
+/// The cluster that a command acts on.
+#[derive(Debug, Clone)]
+pub struct Cluster {
+    pub name: ClusterName,
+}
+
+impl Cluster {
+    /// Connects to the supervisor of the running cluster.
+    pub async fn connect(&self) -> Result<ClusterHandle, Failure> {
+        self.require_in(environment::cluster_dir().as_deref())?;
+        Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
+    }
+
+    pub fn spec(&self) -> Result<ClusterSpec, Failure> {
+        self.require_in(environment::cluster_dir().as_deref())?;
+        Ok(locate(&user_dirs(), &self.name)?)
+    }
+
+    /// An error if the cluster is stored in another directory than `data_dir`. Ephemeral clusters, such as
+    /// that of `run`, never are in one that the user has chosen.
+    pub fn require_in(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
+        let Some((named, dir)) =
+            data_dir.and_then(|named| Some((named, find(&user_dirs(), &self.name)?)))
+        else {
+            return Ok(());
+        };
+        if dir.is_at(named) || matches!(dir.load_spec(), Ok(Some(spec)) if spec.ephemeral) {
+            return Ok(());
+        }
+        let (name, stored, named) = (&self.name, dir.path().display(), named.display());
+        let message = format!("cluster {name} is stored in {stored}, not in {named}");
+        Err(
+            Failure::new(Exit::Precondition, "PRECONDITION", message).hint(
+                "name another cluster with --cluster, or leave out --data-dir and CHRONIK_DATA_DIR",
+            ),
+        )
+    }
+
+    /// Whether no supervisor runs the cluster.
+    pub fn is_stopped(&self) -> bool {
+        find(&user_dirs(), &self.name).is_none_or(|directory| !directory.is_locked())
+    }
+
+    pub fn not_running(&self) -> Failure {
+        let message = format!("cluster {:?} is not running", self.name.as_str());
+        Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command("up -d"))
+    }
+
+    /// The spec, for a command that works with our own node only.
+    pub fn spec_of_own_engine(&self, command: &str) -> Result<ClusterSpec, Failure> {
+        let spec = self.spec()?;
+        if spec.engine.is_own() {
+            return Ok(spec);
+        }
+        let message = format!(
+            "`{command}` is not available with engine {}",
+            spec.engine.name()
+        );
+        Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
+            .hint("chronik-dev up -d --cluster OTHER starts a cluster that has it"))
+    }
+
+    /// The selected nodes, by default all. The cluster must be running if the selector depends on
+    /// the current leader, as `leader` and `follower` do.
+    pub async fn nodes(
+        &self,
+        spec: &ClusterSpec,
+        select: Option<&Selector>,
+    ) -> Result<Vec<NodeId>, Failure> {
+        let Some(select) = select else {
+            return Ok(spec.node_ids().collect());
+        };
+        let mut leader = None;
+        if select.needs_leader() {
+            let status = self.connect().await?.status().await?;
+            leader = leader_for(select, &status).await;
+        }
+        Ok(select.choose(self.name.as_str(), spec.nodes(), leader)?)
+    }
+
+    /// A `chronik-dev` command line for this cluster, for use in hints.
+    pub fn command(&self, words: &str) -> String {
+        command(self.name.as_str(), words)
+    }
+}
+
+/// All clusters of this user, running or stopped.
+pub fn clusters() -> Result<Vec<ClusterEntry>, Failure> {
+    let entries = list(&user_dirs());
+    entries.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error).into())
+}
+
+/// The directories in which this user's clusters store data and sockets.
+pub fn user_dirs() -> UserDirs {
+    UserDirs {
+        data_home: environment::data_home(),
+        runtime: environment::runtime_dir(),
+        temp: environment::temp_dir(),
+    }
+}
+
+impl From<ControlError> for Failure {
+    fn from(error: ControlError) -> Self {
+        let exit = match error.code {
+            ControlErrorCode::Usage => Exit::Usage,
+            ControlErrorCode::NotReady => Exit::NotReady,
+            ControlErrorCode::NodeDied => Exit::NodeDied,
+            ControlErrorCode::PortTaken
+            | ControlErrorCode::Precondition
+            | ControlErrorCode::AlreadyRunning => Exit::Precondition,
+            ControlErrorCode::NoCluster | ControlErrorCode::NotRunning => Exit::NoCluster,
+            ControlErrorCode::Locked => Exit::Locked,
+            ControlErrorCode::Interrupted => Exit::Interrupted,
+            ControlErrorCode::Bug => Exit::Bug,
+        };
+        let failure = Self::new(exit, error.code.as_str(), error.message);
+        let failure = error.facts.into_iter().fold(failure, Self::fact);
+        let problem = error.problem.as_deref();
+        let advice = problem.map(|(cluster, problem)| advice(cluster, problem));
+        let hints = error.hints.into_iter().chain(advice.unwrap_or_default());
+        let failure = hints.fold(failure, Self::hint);
+        failure.with_details(error.details)
+    }
+}

@@ -1,0 +1,81 @@
+//! The options that describe a cluster. `up`, `run` and `scenario` share them and their variables.
+
+use std::num::NonZeroU16;
+
+use super::engine::EngineArgs;
+use crate::cli::output::outcome::Failure;
+use crate::model::{ClusterSpec, Engine, Settings, defaults};
+use crate::ports::PlanPolicy;
+
+#[derive(Debug, Clone, clap::Args)]
+pub struct ClusterOptions {
+    /// Number of nodes of a new cluster [default: 3]
+    #[arg(long, env = "CHRONIK_NODES", value_name = "N",
+          value_parser = clap::value_parser!(u16).range(1..=i64::from(defaults::MAX_NODES)))]
+    pub nodes: Option<u16>,
+    /// Kafka port of the first node [default: 9092 or the next free one; for tests a random one]
+    #[arg(long, env = "CHRONIK_PORT_BASE", value_name = "PORT")]
+    pub port_base: Option<NonZeroU16>,
+    /// Set a broker default by its Kafka name; can be repeated
+    #[arg(
+        long,
+        env = "CHRONIK_SET",
+        value_name = "KEY=VALUE",
+        value_delimiter = ','
+    )]
+    pub set: Vec<String>,
+    #[command(flatten)]
+    pub engine: EngineArgs,
+}
+
+impl ClusterOptions {
+    /// The ports that were asked for, or else `default`.
+    pub fn ports(&self, default: PlanPolicy) -> PlanPolicy {
+        self.port_base
+            .map_or(default, |base| PlanPolicy::Asked(base.get()))
+    }
+
+    /// The values of `CHRONIK_SET`, then those of `--set`, and then `implied`, which another option stands
+    /// for. A later value of a key wins.
+    pub fn settings(&self, engine: &Engine, implied: Option<&str>) -> Result<Settings, Failure> {
+        // clap reads the variable only if the option is absent.
+        let variable = crate::cli::output::environment::settings();
+        let words = variable.split_terminator(',');
+        let words = words
+            .chain(self.set.iter().map(String::as_str))
+            .chain(implied);
+        Settings::parse_for(engine, words).map_err(|error| {
+            let failure = Failure::usage(format!("--set: {error}"));
+            if engine.is_own() {
+                return failure.hint("for example: --set num.partitions=6");
+            }
+            failure
+        })
+    }
+
+    /// Fails if an option asks for something that an existing cluster does not have. `spec` is `None`
+    /// for a cluster of which only addresses are known.
+    pub fn refuse_unmet(&self, spec: Option<&ClusterSpec>) -> Result<(), Failure> {
+        let has_settings = |spec: &ClusterSpec| {
+            let asked = self.settings(&spec.engine, None);
+            asked.is_ok_and(|asked| asked.missing_in(&spec.settings).next().is_none())
+        };
+        let (nodes, base) = (
+            self.nodes.map(usize::from),
+            self.port_base.map(NonZeroU16::get),
+        );
+        let option = if nodes.is_some() && nodes != spec.map(ClusterSpec::nodes) {
+            "--nodes or CHRONIK_NODES"
+        } else if base.is_some() && base != spec.map(|spec| spec.ports.0[0].kafka) {
+            "--port-base or CHRONIK_PORT_BASE"
+        } else if !self.set.is_empty() && !spec.is_some_and(has_settings) {
+            "--set or CHRONIK_SET"
+        } else {
+            return Ok(());
+        };
+        Err(
+            Failure::usage(format!("{option} cannot change a cluster that is running"))
+                .hint("leave it out, or leave out --cluster and --bootstrap to test a new cluster"),
+        )
+    }
+}

@@ -1,0 +1,201 @@
+//! The options that choose an engine, and the search for its installation.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use nix::unistd::{AccessFlags, access};
+
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::printer::Printer;
+use crate::model::Engine;
+use crate::model::engine::{BUILT_IN, EngineSource, ExternalEngine, HomeLookup, ProgramLookup};
+
+#[derive(Debug, Clone, clap::Args)]
+pub struct EngineArgs {
+    /// What the nodes run: chronik (our own node), kafka, chronik-server, or an engine file
+    #[arg(
+        long,
+        env = "CHRONIK_ENGINE",
+        value_name = "NAME|FILE",
+        help_heading = "Engine"
+    )]
+    pub engine: Option<String>,
+    #[command(flatten)]
+    pub paths: EnginePaths,
+}
+
+impl EngineArgs {
+    /// `None` without `--engine`.
+    pub fn installed(&self, printer: &Printer) -> Result<Option<Engine>, Failure> {
+        let has_path = self.paths.engine_home.is_some() || self.paths.engine_bin.is_some();
+        if has_path && self.engine.is_none() {
+            printer.warn("--engine-home and --engine-bin have no effect without --engine");
+        }
+        let name = self.engine.as_deref();
+        let engine = name.map(|name| self.paths.installed(name)).transpose()?;
+        if let Some(engine) = &engine {
+            self.paths.warn_of_unused(printer, engine);
+        }
+        Ok(engine)
+    }
+
+    /// The options as they were given, each after a space.
+    pub fn words(&self) -> String {
+        let options = [
+            ("--engine", self.engine.as_deref().map(Path::new)),
+            ("--engine-home", self.paths.engine_home.as_deref()),
+            ("--engine-bin", self.paths.engine_bin.as_deref()),
+        ];
+        let word =
+            |(flag, value): (&str, Option<&Path>)| Some(format!(" {flag} {}", value?.display()));
+        options.into_iter().filter_map(word).collect()
+    }
+}
+
+#[derive(Debug, Clone, clap::Args)]
+pub struct EnginePaths {
+    /// For kafka: an unpacked release or a folder of jars [default: $KAFKA_HOME]
+    #[arg(
+        long,
+        env = "CHRONIK_ENGINE_HOME",
+        value_name = "DIR",
+        help_heading = "Engine"
+    )]
+    pub engine_home: Option<PathBuf>,
+    /// The engine's program; for kafka: java [default: found in PATH]
+    #[arg(
+        long,
+        env = "CHRONIK_ENGINE_BIN",
+        value_name = "FILE",
+        help_heading = "Engine"
+    )]
+    pub engine_bin: Option<PathBuf>,
+}
+
+impl EnginePaths {
+    /// Reads an engine's file, and finds its home and its program on this machine.
+    pub fn installed(&self, name: &str) -> Result<Engine, Failure> {
+        if name == Engine::OWN_NAME {
+            return Ok(Engine::Own);
+        }
+        let mut engine = read(name)?;
+        let ExternalEngine { source, file } = &mut engine;
+        source.home = file
+            .home
+            .as_ref()
+            .map(|it| self.home(name, it))
+            .transpose()?;
+        source.bin = file
+            .bin
+            .as_ref()
+            .map(|it| self.program(name, it))
+            .transpose()?;
+        Ok(Engine::External(Arc::new(engine)))
+    }
+
+    fn warn_of_unused(&self, printer: &Printer, engine: &Engine) {
+        let (name, file) = (engine.name(), engine.file());
+        if self.engine_home.is_some() && file.is_none_or(|file| file.home.is_none()) {
+            printer.warn(format!("--engine-home has no effect with engine {name}"));
+        }
+        if self.engine_bin.is_some() && file.is_none_or(|file| file.bin.is_none()) {
+            printer.warn(format!("--engine-bin has no effect with engine {name}"));
+        }
+    }
+
+    fn home(&self, engine: &str, lookup: &HomeLookup) -> Result<PathBuf, Failure> {
+        let variable = lookup.variable.as_deref();
+        let or_variable = variable.map_or_else(String::new, |name| format!(" or {name}"));
+        let failure = |message| {
+            missing(message, lookup.hint.as_deref())
+                .hint(format!("name its folder with --engine-home{or_variable}"))
+        };
+        let home = self
+            .engine_home
+            .clone()
+            .or_else(|| environment::directory(variable?));
+        let home =
+            home.ok_or_else(|| failure(format!("the home of engine {engine} is not set")))?;
+        let wrong = || {
+            failure(format!(
+                "{} is not a home of engine {engine}",
+                home.display()
+            ))
+        };
+        let home = home
+            .canonicalize()
+            .map_err(|error| wrong().fact(format!("caused by: {error}")))?;
+        let patterns = &lookup.contains;
+        if patterns.is_empty() || patterns.iter().any(|pattern| contains(&home, pattern)) {
+            return Ok(home);
+        }
+        Err(wrong().fact(format!("it has no {}", patterns.join(" and no "))))
+    }
+
+    fn program(&self, engine: &str, lookup: &ProgramLookup) -> Result<PathBuf, Failure> {
+        let name = self.engine_bin.as_deref().unwrap_or(lookup.name.as_ref());
+        let candidates = if name.components().count() > 1 {
+            vec![name.to_owned()]
+        } else {
+            let home = lookup.variable.as_deref().and_then(environment::directory);
+            let dirs = home
+                .map(|home| home.join("bin"))
+                .into_iter()
+                .chain(environment::program_dirs());
+            dirs.map(|dir| dir.join(name)).collect()
+        };
+        let runs = |path: &PathBuf| path.is_file() && access(path, AccessFlags::X_OK).is_ok();
+        let found = candidates.iter().flat_map(std::path::absolute).find(runs);
+        found.ok_or_else(|| {
+            let message = format!(
+                "cannot find the program {} for engine {engine}",
+                name.display()
+            );
+            missing(message, lookup.hint.as_deref()).hint("or give its path with --engine-bin")
+        })
+    }
+}
+
+/// An engine that runs elsewhere, so that only its limits and promises are needed.
+pub fn remote(name: &str) -> Result<Engine, Failure> {
+    if name == Engine::OWN_NAME {
+        return Ok(Engine::Own);
+    }
+    Ok(Engine::External(Arc::new(read(name)?)))
+}
+
+pub fn read(name: &str) -> Result<ExternalEngine, Failure> {
+    let example = "chronik-dev engine show kafka prints a complete engine file";
+    let text = match BUILT_IN.iter().find(|(known, _)| *known == name) {
+        Some((_, text)) => (*text).to_owned(),
+        None => std::fs::read_to_string(name).map_err(|error| {
+            Failure::usage(format!("there is no engine {name:?}"))
+                .fact(format!("as a file: {error}"))
+                .hint("choose chronik, kafka, chronik-server, or the path of an engine file")
+        })?,
+    };
+    let source = EngineSource {
+        text,
+        ..EngineSource::default()
+    };
+    source
+        .try_into()
+        .map_err(|error| Failure::usage(format!("{name}, {error}")).hint(example))
+}
+
+fn missing(message: String, hint: Option<&str>) -> Failure {
+    let failure = Failure::new(Exit::Precondition, "PRECONDITION", message);
+    hint.into_iter().fold(failure, Failure::hint)
+}
+
+/// Whether a file below `home` matches a path whose last part may contain one `*`.
+fn contains(home: &Path, pattern: &str) -> bool {
+    let (folder, name) = pattern.rsplit_once('/').unwrap_or(("", pattern));
+    let Some((start, end)) = name.split_once('*') else {
+        return home.join(pattern).exists();
+    };
+    let entries = home.join(folder).read_dir().into_iter().flatten().flatten();
+    let mut names = entries.flat_map(|entry| entry.file_name().into_string());
+    names.any(|name| name.starts_with(start) && name.ends_with(end))
+}

@@ -1,0 +1,11 @@
+//! What commands share: options, the cluster that they talk to, and the launch of a new one.
+
+pub mod client_options;
+pub mod cluster;
+pub mod cluster_options;
+pub mod duration;
+pub mod engine;
+pub mod launch;
+pub mod open_files;
+pub mod runtime;
+pub mod target;

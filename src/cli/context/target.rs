@@ -1,0 +1,257 @@
+//! The cluster of a client command: a chronik-dev cluster by name, or any cluster by its addresses.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use super::cluster::{Cluster, ClusterNameArgs, user_dirs};
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::similar;
+use crate::client::bootstrap::{self, BootstrapError};
+use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless};
+use crate::model::NodeId;
+use crate::supervisor::{find, register_profiles};
+
+/// After this time without a leader, a partition is reported as unavailable. An election takes less
+/// than a second, so the partition will not get a leader by itself.
+const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
+/// Interval between two checks for leaders, and the timeout of a request for metadata.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug, clap::Args)]
+pub struct TargetArgs {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+    /// Brokers of any Kafka-compatible cluster; overrides --cluster
+    #[arg(long, value_name = "HOST:PORT,...")]
+    bootstrap: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct Target {
+    pub brokers: Vec<SocketAddr>,
+    /// A directory on the disk of the nodes, for measuring how long a sync takes. The temporary
+    /// directory if the disk of the nodes is unknown.
+    pub disk: PathBuf,
+    /// Whether the target is a chronik-dev cluster without search.
+    pub searchless: bool,
+    /// False with `--bootstrap`, too.
+    pub is_own_engine: bool,
+    /// `None` with `--bootstrap`.
+    cluster: Option<Cluster>,
+}
+
+impl TargetArgs {
+    /// [`Self::resolve`] for a command that deletes data: no other cluster takes the place of `dev`.
+    pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
+        match self.bootstrap {
+            Some(_) => self.resolve(printer).await,
+            None => Target::of(self.cluster.named()).await,
+        }
+    }
+
+    /// Finds the addresses of the brokers. Does not connect to them.
+    pub async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
+        let Some(list) = &self.bootstrap else {
+            return Target::of(self.cluster.choose(printer)).await;
+        };
+        let brokers = bootstrap::parse(list).await;
+        Ok(Target {
+            brokers: brokers.map_err(|error| {
+                Failure::usage(format!("--bootstrap: {error}")).hint("such as 127.0.0.1:9092")
+            })?,
+            disk: environment::temp_dir(),
+            searchless: false,
+            is_own_engine: false,
+            cluster: None,
+        })
+    }
+}
+
+impl Target {
+    /// Fails if the cluster is not running, because another program may have its ports.
+    pub async fn of(cluster: Cluster) -> Result<Self, Failure> {
+        cluster.spec()?;
+        if cluster.is_stopped() {
+            return Err(cluster.not_running());
+        }
+        // A supervisor that is starting answers when it has stored the ports. One of an earlier version
+        // answers with an error.
+        let supervisor = cluster.connect().await?;
+        drop(supervisor.nodes().await);
+        let spec = cluster.spec()?;
+        register_profiles(&spec, Some(&supervisor));
+        let address = |node| SocketAddr::from(([127, 0, 0, 1], spec.advertised_port(node)));
+        let data =
+            find(&user_dirs(), &cluster.name).map(|directory| directory.node_data(NodeId(1)));
+        Ok(Self {
+            brokers: spec.node_ids().map(address).collect(),
+            disk: data
+                .filter(|data| data.is_dir())
+                .unwrap_or_else(environment::temp_dir),
+            searchless: spec.ports.0.iter().all(|ports| ports.search.is_none()),
+            is_own_engine: spec.engine.is_own(),
+            cluster: Some(cluster),
+        })
+    }
+
+    /// Converts a failed search for a broker: no broker answers, or there is no valid address.
+    pub fn unreachable(&self, error: &BootstrapError) -> Failure {
+        match error {
+            BootstrapError::Unreachable(reasons) => self.silent(reasons),
+            other => self.silent(&[]).fact(other.to_string()),
+        }
+    }
+
+    /// The error if no broker answers. It lists the reasons, unless the cluster is stopped.
+    pub fn silent(&self, reasons: &[CallError]) -> Failure {
+        let Some(cluster) = &self.cluster else {
+            let failure = Failure::new(Exit::NoCluster, "NOT_RUNNING", "no broker answers")
+                .hint("check the addresses in --bootstrap, and that the brokers run");
+            return with_facts(failure, reasons);
+        };
+        if self.is_stopped() {
+            return cluster.not_running();
+        }
+        let message = format!("no broker of cluster {:?} answers", cluster.name.as_str());
+        let failure =
+            Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.status_hint());
+        with_facts(failure, reasons).hint(self.start_hint(reasons))
+    }
+
+    /// Whether the target is a chronik-dev cluster whose supervisor is not running. If only the
+    /// nodes are down, the cluster is not stopped.
+    pub fn is_stopped(&self) -> bool {
+        self.cluster.as_ref().is_some_and(Cluster::is_stopped)
+    }
+
+    /// The command that makes the nodes answer again. Nodes that are down refuse connections and
+    /// need `start all`. Paused nodes accept connections but do not respond, and need `resume all`.
+    fn start_hint(&self, reasons: &[CallError]) -> String {
+        let down =
+            |reason: &CallError| matches!(reason, CallError::Client(ClientError::Refused { .. }));
+        if reasons.is_empty() || reasons.iter().any(down) {
+            self.command("start all")
+        } else {
+            format!("{} if nodes are paused", self.command("resume all"))
+        }
+    }
+
+    /// The error if a broker returned an error or did not answer. `doing` completes "cannot ...".
+    pub fn refused(&self, doing: &str, error: &CallError) -> Failure {
+        let (code, hint) = match error.code().map(|code| code.0) {
+            Some(3) => ("NO_TOPIC", Some(self.command("topic list"))),
+            Some(36) => ("TOPIC_EXISTS", Some(self.command("topic list"))),
+            // The request is invalid: topic name, partitions, replicas or configuration.
+            Some(17 | 37 | 38 | 40) => {
+                let help = "--help shows the options of the command";
+                ("REFUSED", Some(help.to_owned()))
+            }
+            // Not retriable, so there is no hint besides the broker's message.
+            Some(_) if !error.is_retriable() => ("REFUSED", None),
+            Some(_) => ("REFUSED", Some(self.status_hint())),
+            None if matches!(error, CallError::Client(ClientError::Malformed { .. })) => {
+                let cap = "if the broker cannot parse this version, lower it in [max_versions] of its engine file";
+                ("NO_ANSWER", Some(cap.to_owned()))
+            }
+            None => ("NO_ANSWER", Some(self.status_hint())),
+        };
+        let failure = Failure::new(Exit::Precondition, code, format!("cannot {doing}"))
+            .fact(format!("caused by: {error}"));
+        hint.into_iter().fold(failure, Failure::hint)
+    }
+
+    pub fn no_topic(&self, topic: &str) -> Failure {
+        let message = format!("there is no topic {topic:?}");
+        Failure::new(Exit::Precondition, "NO_TOPIC", message)
+            .hint(self.command(&format!("topic create {topic}")))
+            .hint(self.command("topic list"))
+    }
+
+    /// Adds the most similar topic name to the failure if there is no topic `topic`.
+    pub async fn suggest_topic<T>(
+        &self,
+        topic: &str,
+        result: Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let mut failure = match result {
+            Err(failure) if failure.code == "NO_TOPIC" => failure,
+            other => return other,
+        };
+        if let Ok((admin, _)) = bootstrap::any(&self.brokers, ANSWER_WITHIN).await
+            && let Ok(view) = admin.metadata(None).await
+            && let Some(name) = similar(topic, view.topics.iter().map(|topic| &*topic.name))
+        {
+            failure.hints.insert(0, format!("did you mean {name}?"));
+        }
+        Err(failure)
+    }
+
+    /// Waits until partitions of the topic have had no leader for [`LEADERLESS_AFTER`], and returns
+    /// them.
+    pub async fn leaderless(&self, topic: &str) -> Vec<LeaderlessPartition> {
+        let mut since: BTreeMap<u32, Instant> = BTreeMap::new();
+        loop {
+            tokio::time::sleep(ANSWER_WITHIN).await;
+            let mut found = leaderless(&self.brokers, Some(topic), ANSWER_WITHIN).await;
+            since.retain(|index, _| found.iter().any(|it| it.partition == *index));
+            found.retain(|it| {
+                let since = since.entry(it.partition).or_insert_with(Instant::now);
+                since.elapsed() >= LEADERLESS_AFTER
+            });
+            if !found.is_empty() {
+                return found;
+            }
+        }
+    }
+
+    pub fn no_partition(&self, topic: &str, message: String) -> Failure {
+        Failure::new(Exit::Precondition, "NO_PARTITION", message)
+            .hint(self.command(&format!("topic describe {topic}")))
+    }
+
+    /// Hint for brokers that do not answer. `status` works only for chronik-dev clusters.
+    pub fn status_hint(&self) -> String {
+        match &self.cluster {
+            Some(cluster) => {
+                let status = cluster.command("status");
+                format!("{status} shows whether a majority of the nodes runs")
+            }
+            None => String::from("check that the brokers in --bootstrap run"),
+        }
+    }
+
+    /// Hint for a partition whose replicas are down.
+    pub fn replicas_down(&self) -> String {
+        match &self.cluster {
+            Some(cluster) => {
+                let start = cluster.command("start all");
+                format!("{start} starts nodes that are down")
+            }
+            None => String::from("start the brokers that have the replicas"),
+        }
+    }
+
+    /// A `chronik-dev` command line for this cluster. The command must accept `--bootstrap`.
+    pub fn command(&self, words: &str) -> String {
+        if let Some(cluster) = &self.cluster {
+            return cluster.command(words);
+        }
+        let brokers: Vec<String> = self.brokers.iter().map(ToString::to_string).collect();
+        format!("chronik-dev {words} --bootstrap {}", brokers.join(","))
+    }
+}
+
+/// `no leader for orders/0, orders/1`.
+pub fn no_leader(partitions: &[LeaderlessPartition]) -> String {
+    let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
+    format!("no leader for {}", partitions.join(", "))
+}
+
+fn with_facts(failure: Failure, reasons: &[CallError]) -> Failure {
+    let reasons = reasons.iter().map(ToString::to_string);
+    reasons.fold(failure, Failure::fact)
+}

@@ -1,0 +1,205 @@
+//! Turns the results of commands into text or JSON, and prints them.
+
+pub mod clock;
+mod document;
+pub mod hits;
+pub mod judgement;
+pub mod progress;
+mod style;
+pub mod summary;
+mod table;
+pub mod tables;
+pub mod usage;
+
+use serde::Serialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::outcome::{CommandResult, Failure, Outcome};
+use super::printer::{Format, Printer};
+
+pub use style::{ColorChoice, Style, Tone};
+pub use table::Table;
+
+const SCHEMA_VERSION: u32 = 1;
+
+/// `1 node`, `3 nodes`.
+pub fn counted(count: u64, noun: &str) -> String {
+    match count {
+        1 => format!("1 {noun}"),
+        _ => format!("{count} {noun}s"),
+    }
+}
+
+/// The most similar of `names`, if its similarity is above the limit that clap uses for hints.
+pub fn similar<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let names = names.map(|other| (strsim::jaro(name, other), other));
+    let similar = names.filter(|(similarity, _)| *similarity > 0.7);
+    let best = similar.max_by(|(one, _), (other, _)| one.total_cmp(other));
+    best.map(|(_, name)| name)
+}
+
+pub fn to_json<T: Serialize>(data: &T) -> Value {
+    serde_json::to_value(data).expect("plain data has a JSON form")
+}
+
+pub fn to_raw<T: Serialize>(data: &T) -> Box<RawValue> {
+    serde_json::value::to_raw_value(data).expect("plain data has a JSON form")
+}
+
+/// Prints the result of a command and returns its exit code.
+pub fn conclude(printer: &Printer, result: CommandResult) -> u8 {
+    let outcome = match result {
+        Ok(outcome) => outcome,
+        Err(failure) => return fail(printer, &failure),
+    };
+    match print(printer, &outcome) {
+        // Incomplete output is an error, even if the command itself was successful.
+        Err(failure) if failure.code != Failure::STDOUT_CLOSED => {
+            printer.warn(text_of(&failure, printer.stderr));
+            failure.exit.code()
+        }
+        _ => outcome.exit.code(),
+    }
+}
+
+fn print(printer: &Printer, outcome: &Outcome) -> Result<(), Failure> {
+    if outcome.printed {
+        return Ok(());
+    }
+    if printer.format == Format::Json {
+        return Printer::raw(&envelope(&printer.command, outcome));
+    }
+    for warning in &outcome.warnings {
+        printer.warn(format!("{} {warning}", printer.stderr.yellow("warning:")));
+    }
+    if outcome.text.is_empty() {
+        return Ok(());
+    }
+    Printer::raw(&outcome.text)
+}
+
+fn fail(printer: &Printer, failure: &Failure) -> u8 {
+    match printer.format {
+        _ if failure.code == Failure::STDOUT_CLOSED => {}
+        Format::Json => drop(Printer::raw(&envelope_of(&printer.command, failure))),
+        Format::Text => printer.warn(text_of(failure, printer.stderr)),
+    }
+    failure.exit.code()
+}
+
+/// The JSON output of a command that completed. A check that found a violation has completed, too.
+pub fn envelope(command: &str, outcome: &Outcome) -> String {
+    let error = outcome.error.as_deref();
+    let exact = outcome.exact.clone();
+    let envelope = Envelope {
+        command,
+        data: exact.unwrap_or_else(|| to_raw(&outcome.data)),
+        error: error.map(error_of),
+        schema_version: SCHEMA_VERSION,
+        status: if error.is_some() { "error" } else { "ok" },
+        warnings: &outcome.warnings,
+    };
+    to_raw(&envelope).get().to_owned()
+}
+
+fn envelope_of(command: &str, failure: &Failure) -> String {
+    let envelope = Envelope {
+        command,
+        data: to_raw(&failure.data),
+        error: Some(error_of(failure)),
+        schema_version: SCHEMA_VERSION,
+        status: "error",
+        warnings: &[],
+    };
+    to_raw(&envelope).get().to_owned()
+}
+
+/// The JSON object that every command prints with `--json`.
+#[derive(Serialize)]
+struct Envelope<'a> {
+    command: &'a str,
+    data: Box<RawValue>,
+    error: Option<Value>,
+    schema_version: u32,
+    status: &'a str,
+    warnings: &'a [String],
+}
+
+fn error_of(failure: &Failure) -> Value {
+    let message = std::iter::once(&failure.message).chain(&failure.facts);
+    json!({
+        "code": failure.code,
+        "message": message.cloned().collect::<Vec<_>>().join("\n"),
+        "hints": failure.hints,
+        "details": failure.details,
+    })
+}
+
+/// Formats a failure: `error: ...`, then the facts, indented, then `hint: ...`.
+fn text_of(failure: &Failure, style: Style) -> String {
+    let mut lines = vec![format!("{} {}", style.red("error:"), failure.message)];
+    lines.extend(failure.facts.iter().map(|fact| format!("  {fact}")));
+    let hints = failure.hints.iter();
+    lines.extend(hints.map(|hint| format!("{} {hint}", style.cyan("hint:"))));
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::outcome::Exit;
+    use super::*;
+
+    fn failure() -> Failure {
+        Failure::new(
+            Exit::NotReady,
+            "NOT_READY",
+            "node-2 did not become ready within 30s",
+        )
+        .fact("last status: raft bound, no leader known (term 4)")
+        .hint("chronik-dev logs node-2 --errors")
+    }
+
+    #[test]
+    fn only_a_similar_name_is_suggested() {
+        let names = ["orders", "payments"];
+        assert_eq!(similar("oders", names.into_iter()), Some("orders"));
+        assert_eq!(similar("payment", names.into_iter()), Some("payments"));
+        assert_eq!(similar("logs", names.into_iter()), None);
+    }
+
+    #[test]
+    fn a_failure_names_facts_and_hints() {
+        assert_eq!(
+            text_of(&failure(), Style::plain()),
+            "error: node-2 did not become ready within 30s\n  \
+             last status: raft bound, no leader known (term 4)\n\
+             hint: chronik-dev logs node-2 --errors"
+        );
+    }
+
+    #[test]
+    fn the_envelope_keeps_its_shape() {
+        let envelope = envelope_of("up", &failure());
+        let envelope: Value = serde_json::from_str(&envelope).unwrap();
+        assert_eq!(envelope["status"], "error");
+        assert_eq!(envelope["error"]["code"], "NOT_READY");
+        assert_eq!(envelope["data"], Value::Null);
+        let envelope = super::envelope("ls", &Outcome::new(json!([])));
+        assert_eq!(
+            envelope,
+            r#"{"command":"ls","data":[],"error":null,"schema_version":1,"status":"ok","warnings":[]}"#
+        );
+    }
+
+    #[test]
+    fn a_check_that_comes_out_badly_has_its_data_and_an_error() {
+        let outcome = Outcome::new(json!({"verdict": "fail"})).with_error(failure());
+        assert_eq!(outcome.exit, Exit::NotReady);
+        let envelope = super::envelope("verify", &outcome);
+        let envelope: Value = serde_json::from_str(&envelope).unwrap();
+        assert_eq!(envelope["status"], "error");
+        assert_eq!(envelope["data"]["verdict"], "fail");
+        assert_eq!(envelope["error"]["code"], "NOT_READY");
+    }
+}

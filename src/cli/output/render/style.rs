@@ -1,0 +1,170 @@
+//! Colours for stdout and stderr. Meaning never depends on colour alone.
+
+use console::{Style as Paint, Term};
+
+use crate::cli::output::environment;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum ColorChoice {
+    /// On a terminal, unless NO_COLOR is set
+    #[default]
+    Auto,
+    /// Always
+    Always,
+    /// Never
+    Never,
+}
+
+/// The meaning of a text, which determines its colour. The text also expresses the meaning by a
+/// word or a symbol, for output without colour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tone {
+    /// Success.
+    Good,
+    /// In progress, or information.
+    Notice,
+    /// A warning, or a temporary state.
+    Doubt,
+    /// A failure.
+    Bad,
+    /// Less important.
+    Quiet,
+    /// No emphasis.
+    Plain,
+}
+
+/// The text style of stdout or stderr.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Style {
+    colored: bool,
+    live: bool,
+    /// Width of the terminal, if known.
+    columns: Option<u16>,
+}
+
+impl Style {
+    /// No colour and no live lines.
+    pub fn plain() -> Self {
+        Self {
+            colored: false,
+            live: false,
+            columns: None,
+        }
+    }
+
+    /// With colour, even without a terminal.
+    #[cfg(test)]
+    pub fn colored() -> Self {
+        Self {
+            colored: true,
+            live: false,
+            columns: None,
+        }
+    }
+
+    /// A terminal without colour.
+    #[cfg(test)]
+    pub fn on_a_terminal() -> Self {
+        Self {
+            colored: false,
+            live: true,
+            columns: None,
+        }
+    }
+
+    /// A terminal of this width, without colour.
+    #[cfg(test)]
+    pub fn on_a_terminal_of(columns: u16) -> Self {
+        Self {
+            columns: Some(columns),
+            ..Self::on_a_terminal()
+        }
+    }
+
+    pub fn of(choice: ColorChoice, term: &Term) -> Self {
+        let terminal = term.is_term();
+        let choice = match choice {
+            ColorChoice::Auto => environment::color(),
+            given => given,
+        };
+        Self {
+            colored: match choice {
+                ColorChoice::Auto => terminal,
+                ColorChoice::Always => true,
+                ColorChoice::Never => false,
+            },
+            live: terminal && !environment::dumb_terminal(),
+            columns: term.size_checked().map(|(_, columns)| columns),
+        }
+    }
+
+    /// Whether lines can be redrawn: the stream is a terminal that supports control codes.
+    pub fn live(self) -> bool {
+        self.live
+    }
+
+    /// Width of the terminal; `None` if there is no terminal, or if its width is unknown.
+    pub fn columns(self) -> Option<u16> {
+        self.columns
+    }
+
+    pub fn is_colored(self) -> bool {
+        self.colored
+    }
+
+    pub fn tone(self, (tone, text): (Tone, &str)) -> String {
+        match tone {
+            Tone::Good => self.green(text),
+            Tone::Notice => self.cyan(text),
+            Tone::Doubt => self.yellow(text),
+            Tone::Bad => self.red(text),
+            Tone::Quiet => self.dim(text),
+            Tone::Plain => text.to_owned(),
+        }
+    }
+
+    pub fn red(self, text: &str) -> String {
+        self.paint(text, Paint::new().red().bold())
+    }
+
+    pub fn yellow(self, text: &str) -> String {
+        self.paint(text, Paint::new().yellow())
+    }
+
+    pub fn green(self, text: &str) -> String {
+        self.paint(text, Paint::new().green())
+    }
+
+    pub fn cyan(self, text: &str) -> String {
+        self.paint(text, Paint::new().cyan())
+    }
+
+    pub fn blue(self, text: &str) -> String {
+        self.paint(text, Paint::new().blue())
+    }
+
+    pub fn magenta(self, text: &str) -> String {
+        self.paint(text, Paint::new().magenta().bold())
+    }
+
+    pub fn bold(self, text: &str) -> String {
+        self.paint(text, Paint::new().bold())
+    }
+
+    pub fn dim(self, text: &str) -> String {
+        self.paint(text, Paint::new().dim())
+    }
+
+    /// For search matches: bold, or between « and » without colour.
+    pub fn found(self, text: &str) -> String {
+        if self.colored {
+            self.bold(text)
+        } else {
+            format!("«{text}»")
+        }
+    }
+
+    fn paint(self, text: &str, paint: Paint) -> String {
+        paint.force_styling(self.colored).apply_to(text).to_string()
+    }
+}

@@ -1,0 +1,184 @@
+//! Formats statuses and port plans as tables. Each state is shown as a symbol and a word.
+
+use serde_json::{Value, json};
+
+use super::{Style, Table, Tone};
+use crate::cli::output::advice::command;
+use crate::model::{NodeId, PortPlan, ReplicaRole};
+use crate::supervisor::{ClusterState, ClusterStatus, FaultView, NodeState, NodeView, escape};
+
+/// Describes a cluster: a headline, its nodes, and its faults and problems.
+pub fn status(status: &ClusterStatus, style: Style) -> String {
+    let leader = leader(status);
+    let links = if status.direct { ", links direct" } else { "" };
+    let kind = if status.ephemeral { ", ephemeral" } else { "" };
+    let engine = status
+        .engine
+        .as_ref()
+        .map_or_else(String::new, |name| format!(", engine {name}"));
+    let mut parts = vec![format!(
+        "{} cluster {}, {leader}, {}/{} nodes ready{engine}{links}{kind}\nbootstrap {}",
+        style.tone(cluster_state(status.state)),
+        status.cluster,
+        status.ready_nodes(),
+        status.nodes.len(),
+        status.bootstrap
+    )];
+    parts.extend(
+        status
+            .container_bootstrap
+            .iter()
+            .map(|it| format!("from containers {it}")),
+    );
+    parts.push(nodes(status, style));
+    let faults = status.faults.iter().map(|fault| {
+        let ends = ends(&status.cluster, fault);
+        format!("{} {} ({ends})", style.yellow("fault:"), fault.fault)
+    });
+    parts.extend(faults);
+    let waiting = status.nodes.iter().filter_map(|node| {
+        let on = escape(node.waiting_for.as_ref()?);
+        Some(format!("{} waits for {on}", node.name))
+    });
+    parts.extend(waiting);
+    let leaderless = status.leaderless_partitions.iter();
+    parts.extend(leaderless.map(|it| format!("{} {it}", style.red("no leader:"))));
+    let retries = status
+        .retries
+        .iter()
+        .map(|retry| escape(&retry.to_string()));
+    parts.extend(retries.map(|retry| format!("{} {retry}", style.yellow("retrying:"))));
+    let losses = status.losses.iter();
+    parts.extend(losses.map(|loss| format!("{} {loss}", style.yellow("note:"))));
+    let dead = status.nodes.iter().filter(|node| node.died);
+    parts.extend(dead.map(|node| death(&status.cluster, node, style)));
+    parts.join("\n")
+}
+
+/// The leader and the term of the Raft group that stores the metadata.
+pub fn leader(status: &ClusterStatus) -> String {
+    match (&status.leader, status.term) {
+        (Some(leader), Some(term)) => format!("leader {leader} (term {term})"),
+        _ => String::from("no leader"),
+    }
+}
+
+/// Describes how a node exited, with the commands that show the reason and start the node again.
+fn death(cluster: &str, node: &NodeView, style: Style) -> String {
+    let how = node.exit.as_deref().unwrap_or("unknown exit status");
+    let logs = command(cluster, &format!("logs {} --errors", node.id.0));
+    let start = command(cluster, &format!("start {}", node.id.0));
+    let died = style.red("died:");
+    format!(
+        "{died} {}: {how}; {logs} shows why, {start} starts it again",
+        node.name
+    )
+}
+
+/// When a fault ends, or the command that ends it.
+pub fn ends(cluster: &str, fault: &FaultView) -> String {
+    fault.ends_in_ms.map_or_else(
+        || format!("until {}", ending_command(cluster, fault)),
+        |ms| format!("for another {:.1} s", ms / 1e3),
+    )
+}
+
+/// The command that ends a fault.
+pub fn ending_command(cluster: &str, fault: &FaultView) -> String {
+    let node = fault.fault.split_once(' ').map(|(_, node)| node);
+    let words = match (fault.fault.split(' ').next(), node) {
+        (Some("kill" | "stop"), Some(node)) => format!("start {node}"),
+        (Some("pause"), Some(node)) => format!("resume {node}"),
+        _ => String::from("net heal"),
+    };
+    command(cluster, &words)
+}
+
+/// The most important columns come first, because a narrow terminal cuts the last ones.
+fn nodes(status: &ClusterStatus, style: Style) -> String {
+    let mut table = Table::new(&[
+        "NODE", "STATE", "ROLE", "TERM", "LAG", "LED", "KAFKA", "METRICS", "SEARCH", "PID", "RAFT",
+        "APPLIED", "RESTARTS",
+    ]);
+    for node in &status.nodes {
+        let load = node.load.as_ref();
+        table.add_row([
+            node.name.clone(),
+            style.tone(node_state(node)),
+            role(node.role),
+            or_dash(node.term),
+            or_dash(load.and_then(|load| load.lag)),
+            or_dash(load.map(|load| format!("{}/{}", load.led, load.partitions))),
+            node.ports.kafka.to_string(),
+            or_dash(node.ports.metrics),
+            or_dash(node.ports.search),
+            or_dash(node.pid),
+            node.ports.raft.to_string(),
+            or_dash(node.applied),
+            node.restarts.to_string(),
+        ]);
+    }
+    table.shown(style)
+}
+
+pub fn cluster_state(state: ClusterState) -> (Tone, &'static str) {
+    match state {
+        ClusterState::Ready => (Tone::Good, "● ready"),
+        ClusterState::Starting => (Tone::Notice, "◌ starting"),
+        ClusterState::Degraded => (Tone::Doubt, "◐ degraded"),
+        ClusterState::Stopping => (Tone::Doubt, "◌ stopping"),
+    }
+}
+
+pub fn node_state(node: &NodeView) -> (Tone, &'static str) {
+    match node.state {
+        NodeState::Ready if node.is_ready() => (Tone::Good, "● ready"),
+        NodeState::Ready => (Tone::Doubt, "◐ not ready"),
+        NodeState::Starting => (Tone::Notice, "◌ starting"),
+        NodeState::Paused => (Tone::Doubt, "‖ paused"),
+        NodeState::Exited if node.died => (Tone::Bad, "✗ died"),
+        NodeState::Exited => (Tone::Quiet, "○ exited"),
+        NodeState::Stopping => (Tone::Plain, "○ stopping"),
+        NodeState::Idle => (Tone::Plain, "○ idle"),
+    }
+}
+
+/// A node's role in the Raft group that stores the metadata.
+pub fn role(role: Option<ReplicaRole>) -> String {
+    or_dash(role.map(|role| match role {
+        ReplicaRole::Leader => "leader",
+        ReplicaRole::Follower => "follower",
+        ReplicaRole::Repairing => "repairing",
+    }))
+}
+
+pub fn or_dash<T: ToString>(value: Option<T>) -> String {
+    value.map_or_else(|| String::from("-"), |value| value.to_string())
+}
+
+/// The port plan of `up --dry-run`.
+pub fn plan(plan: &PortPlan) -> String {
+    let mut table = Table::new(&["NODE", "KAFKA", "RAFT", "METRICS", "SEARCH"]);
+    for (position, ports) in plan.0.iter().enumerate() {
+        table.add_row([
+            NodeId(position as u64 + 1).to_string(),
+            ports.kafka.to_string(),
+            ports.raft.to_string(),
+            or_dash(ports.metrics),
+            or_dash(ports.search),
+        ]);
+    }
+    table.text()
+}
+
+/// The port plan of `up --dry-run` as JSON, with one object for each port.
+pub fn planned(plan: &PortPlan) -> Value {
+    let rows = plan.0.iter().enumerate().flat_map(|(position, ports)| {
+        let node = position + 1;
+        ports
+            .services()
+            .map(move |(service, port)| json!({ "node": node, "service": service, "port": port }))
+            .collect::<Vec<_>>()
+    });
+    rows.collect()
+}

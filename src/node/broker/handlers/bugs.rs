@@ -1,0 +1,131 @@
+//! The planted bugs of Produce and Fetch that need to know a partition.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+
+use crate::model::Bug;
+use crate::node::cluster::Cluster;
+use crate::node::partition::{Appended, Isolation, Partition, ServingRole};
+use crate::node::planted_bugs::records::{
+    is_due, with_wrong_value, without_last_record, without_producer,
+};
+use crate::node::planted_bugs::{
+    FIRST_UNKNOWN_ID, TriggerCounter, is_newly_elected, is_restarted, planted,
+};
+use crate::protocol::records::{self, BatchHeader};
+
+/// Bugs `last-record-dropped`, `value-corrupted` and `wrong-partition`: the batch that is appended
+/// for a produce request, and the partition that gets it.
+pub fn produced(
+    cluster: &Cluster,
+    requested: Arc<Partition>,
+    batch: Bytes,
+) -> (Arc<Partition>, Bytes) {
+    if planted(Bug::LastRecordDropped) && is_due(&batch) {
+        return (requested, without_last_record(&batch).unwrap_or(batch));
+    }
+    if planted(Bug::ValueCorrupted) && is_due(&batch) {
+        return (requested, with_wrong_value(&batch).unwrap_or(batch));
+    }
+    if planted(Bug::WrongPartition)
+        && let Some(other) = another_led(cluster, &requested)
+        && is_due(&batch)
+    {
+        return (other, without_producer(&batch));
+    }
+    (requested, batch)
+}
+
+/// Bugs `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`: the error that a leader
+/// returns instead of appending a batch.
+pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
+    if planted(Bug::UnknownIdAfterRestart)
+        && BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= FIRST_UNKNOWN_ID)
+    {
+        return Some(ResponseError::UnknownProducerId);
+    }
+    if !planted(Bug::AckAsDuplicate) && !planted(Bug::LateForIdempotent) {
+        return None;
+    }
+    match partition.serving() {
+        _ if !is_idempotent(batch) => None,
+        ServingRole::Leader { epoch: 2.. } if planted(Bug::AckAsDuplicate) => {
+            Some(ResponseError::DuplicateSequenceNumber)
+        }
+        ServingRole::Leader { epoch } if is_newly_elected(partition.group(), epoch as u64) => {
+            Some(ResponseError::NotLeaderOrFollower)
+        }
+        _ => None,
+    }
+}
+
+/// Bug `plain-batch-stored-twice`: a batch that is appended in addition.
+pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
+    let is_due = planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && is_due(batch);
+    is_due.then(|| batch.clone())
+}
+
+fn is_idempotent(batch: &[u8]) -> bool {
+    BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= 0)
+}
+
+/// Bugs `fetch-skips-a-batch`, `fetch-repeats-a-batch` and `torn-read`: the batches of a fetch
+/// response.
+pub fn fetched(batches: Bytes, isolation: Isolation) -> Bytes {
+    static ANSWERS: TriggerCounter = TriggerCounter::new();
+    let tears = planted(Bug::TornRead) && isolation == Isolation::ReadCommitted && !is_restarted();
+    if !planted(Bug::FetchSkipsABatch) && !planted(Bug::FetchRepeatsABatch) && !tears {
+        return batches;
+    }
+    let mut kept = records::split(batches.clone()).unwrap_or_default();
+    if kept.len() < 2 || !ANSWERS.is_nth(if tears { 10 } else { 3 }) {
+        return batches;
+    }
+    if planted(Bug::FetchRepeatsABatch) {
+        kept.push(kept[0].clone());
+    } else {
+        kept.remove(usize::from(!tears));
+    }
+    kept.concat().into()
+}
+
+/// Returns another partition that this node leads, if possible one of the same topic.
+fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition>> {
+    let led = cluster.hosted().into_iter().filter(|other| {
+        let leads = matches!(other.serving(), ServingRole::Leader { .. });
+        leads && other.group() != requested.group() && !other.topic().starts_with("__")
+    });
+    led.max_by_key(|other| other.topic() == requested.topic())
+}
+
+/// Bugs `consumers-starve` and `passive-followers`: whether a fetch that waits for `min_bytes`
+/// gets no records. The final reads of a scenario wait for one byte.
+pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
+    match serving {
+        ServingRole::Leader { epoch } => {
+            planted(Bug::ConsumersStarve) && min_bytes > 1 && epoch >= 2
+        }
+        ServingRole::Follower { .. } => planted(Bug::PassiveFollowers),
+    }
+}
+
+/// Bug `out-of-range-once`: whether a fetch of up to `max_bytes` is rejected.
+pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
+    static HAS_REJECTED: AtomicBool = AtomicBool::new(false);
+    planted(Bug::OutOfRangeOnce)
+        && matches!(serving, ServingRole::Follower { .. })
+        && max_bytes > 1
+        && !HAS_REJECTED.swap(true, Ordering::Relaxed)
+}
+
+/// Bug `offset-off-by-one-after-restart`: the offsets in a produce response.
+pub fn acked(appended: Appended) -> Appended {
+    let off = planted(Bug::OffsetOffByOneAfterRestart) && is_restarted();
+    Appended {
+        base_offset: appended.base_offset + i64::from(off),
+        ..appended
+    }
+}

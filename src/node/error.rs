@@ -1,0 +1,28 @@
+//! The error with which a node exits.
+
+use crate::model::NodeExit;
+
+#[derive(Debug)]
+pub struct FatalError {
+    pub exit: NodeExit,
+    pub what: String,
+    pub hint: Option<String>,
+}
+
+impl FatalError {
+    pub fn precondition(what: String) -> Self {
+        Self {
+            exit: NodeExit::Precondition,
+            what,
+            hint: None,
+        }
+    }
+
+    pub fn io(what: &str, error: &std::io::Error) -> Self {
+        Self {
+            exit: NodeExit::Precondition,
+            what: format!("{what}: {error}"),
+            hint: None,
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The channels through which the control socket reaches the supervisor's event loop.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+use super::Event;
+use crate::model::Engine;
+use crate::supervisor::api::{
+    ClusterEvent, ClusterStatus, Command, ControlError, ControlErrorCode,
+};
+use crate::supervisor::relay::clients::recorder::SharedRecorder;
+
+/// What a connection needs to serve a request.
+#[derive(Debug, Clone)]
+pub struct ControlContext {
+    pub engine: Engine,
+    /// The program that a node starts with.
+    pub program: PathBuf,
+    pub election_delay: Duration,
+    pub traffic: Option<SharedRecorder>,
+    pub events: mpsc::Sender<Event>,
+    pub status: watch::Receiver<Arc<ClusterStatus>>,
+    pub cluster_events: broadcast::Sender<ClusterEvent>,
+}
+
+impl ControlContext {
+    pub fn current(&self) -> ClusterStatus {
+        let mut status = ClusterStatus::clone(&self.status.borrow());
+        status.count_down(Instant::now());
+        status
+    }
+
+    /// Sends a command to the supervisor's event loop, and waits until it is handled.
+    pub async fn command(&self, command: Command) -> Result<(), ControlError> {
+        let (answer, answered) = oneshot::channel();
+        let event = Event::Command { command, answer };
+        let sent = self.events.send(event).await;
+        sent.map_err(|_| Self::closed())?;
+        answered.await.map_err(|_| Self::closed())?
+    }
+
+    /// The error of a command after the supervisor's event loop has ended.
+    pub fn closed() -> ControlError {
+        let message = "the supervisor is shutting down";
+        ControlError::new(ControlErrorCode::NotRunning, message)
+    }
+}

@@ -1,0 +1,122 @@
+//! The request to start a cluster. A detached supervisor reads it from its stdin as JSON.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::cluster_name::ClusterName;
+use crate::model::{ClientListener, Engine, Settings, defaults};
+use crate::ports::{PlanPolicy, PortLayout, SearchPortUse};
+
+/// Where the directory of a cluster is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DataLocation {
+    /// In the user's data directory.
+    Default,
+    /// In a directory that the user chose, as an absolute path.
+    Chosen(PathBuf),
+    /// In a new temporary directory, which is removed when the cluster stops.
+    Ephemeral,
+}
+
+/// Whether Raft connections between nodes go through relays.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LinkMode {
+    /// Through relays, which can inject faults.
+    Relayed,
+    /// Directly, without relays.
+    Direct,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct LaunchRequest {
+    pub cluster: ClusterName,
+    /// `None`: as many as the stored cluster has, or the default.
+    pub nodes: Option<u16>,
+    /// `None`: the engine of the stored cluster, or our own node.
+    pub engine: Option<Engine>,
+    pub home: DataLocation,
+    /// The ports of a new cluster. A stored cluster moves only to a base that was asked for.
+    pub ports: PlanPolicy,
+    /// Whether the nodes of a new cluster have a search port.
+    pub search: SearchPortUse,
+    pub links: LinkMode,
+    /// Whether clients connect through relays.
+    pub client_links: bool,
+    pub containers: Option<ClientListener>,
+    /// The `--set` values. They override the stored settings of the cluster, and are stored too.
+    pub settings: Settings,
+    /// Which nodes must be ready before the cluster is READY.
+    pub wait: AwaitedNodes,
+    /// How long the cluster may take to become ready.
+    pub timeout: Duration,
+}
+
+impl LaunchRequest {
+    /// A request with all defaults.
+    pub fn of(cluster: ClusterName) -> Self {
+        Self {
+            cluster,
+            nodes: None,
+            engine: None,
+            client_links: false,
+            containers: None,
+            home: DataLocation::Default,
+            ports: PlanPolicy::Default,
+            search: SearchPortUse::On,
+            links: LinkMode::Relayed,
+            settings: Settings::default(),
+            wait: AwaitedNodes::All,
+            timeout: defaults::READY_TIMEOUT,
+        }
+    }
+
+    /// The ports of a new cluster, without regard to other clusters.
+    pub fn layout(&self) -> PortLayout {
+        PortLayout {
+            engine: self.engine.clone().unwrap_or_default(),
+            ..self.search.into()
+        }
+    }
+
+    /// A cluster that runs for one command: a temporary directory and random ports.
+    pub fn ephemeral(cluster: ClusterName) -> Self {
+        Self {
+            home: DataLocation::Ephemeral,
+            ports: PlanPolicy::Random,
+            ..Self::of(cluster)
+        }
+    }
+}
+
+/// Which nodes READY waits for.
+///
+/// The comments are the help texts of `up --wait`.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize, clap::ValueEnum,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum AwaitedNodes {
+    /// All nodes
+    All,
+    /// A majority
+    Quorum,
+    /// No nodes
+    ///
+    /// `up` prints STARTED as soon as the processes are spawned.
+    None,
+}
+
+impl AwaitedNodes {
+    /// How many of a cluster's nodes must be ready.
+    pub fn required(self, nodes: usize) -> usize {
+        match self {
+            Self::All => nodes,
+            Self::Quorum => nodes / 2 + 1,
+            Self::None => 0,
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! What a supervisor and its callers send each other: requests, events, the status and errors.
+
+mod cluster_name;
+mod error;
+mod event;
+mod exit;
+mod launch_request;
+mod log_tail;
+mod request;
+mod selector;
+mod status;
+pub mod traffic;
+
+pub use cluster_name::ClusterName;
+pub use error::{ControlError, ControlErrorCode, Problem};
+pub use event::{ClusterEvent, StartPhase};
+pub use exit::{LastErrors, ProcessExit};
+pub use launch_request::{AwaitedNodes, DataLocation, LaunchRequest, LinkMode};
+pub use log_tail::{escape, is_error, last_line};
+pub use request::{ActionRequest, ActionResult, Command, NodeAction, Request, Response};
+pub use selector::{Selector, SelectorContext};
+pub use status::{
+    ClusterState, ClusterStatus, CompletedPhase, FaultView, NodePartitionStats, NodeState, NodeView,
+};

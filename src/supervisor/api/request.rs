@@ -1,0 +1,153 @@
+//! The requests and responses of the control socket.
+
+use std::fmt;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
+
+use super::error::ControlError;
+use super::selector::Selector;
+use crate::model::NodeId;
+use crate::supervisor::relay::clients::fault::ClientFault;
+use crate::supervisor::relay::peers::Fault;
+
+/// An action on the process of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NodeAction {
+    /// SIGKILL.
+    Kill,
+    /// `kill` with the number of another signal.
+    Signal(i32),
+    /// SIGTERM: the node transfers its leaderships and exits. After the grace period it is killed.
+    Stop,
+    Start,
+    /// Stop, then start, one node after the other.
+    Restart,
+    /// SIGSTOP.
+    Pause,
+    /// SIGCONT.
+    Resume,
+}
+
+impl NodeAction {
+    pub fn ends_process(self) -> bool {
+        use Signal::{
+            SIGCHLD, SIGCONT, SIGPIPE, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGWINCH,
+        };
+        // These signals do not end a node: it ignores them, or is paused until SIGCONT.
+        const HARMLESS: [Signal; 9] = [
+            SIGCHLD, SIGCONT, SIGPIPE, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGWINCH,
+        ];
+        match self {
+            Self::Kill | Self::Stop | Self::Restart => true,
+            Self::Signal(number) => HARMLESS.iter().all(|signal| *signal as i32 != number),
+            Self::Start | Self::Pause | Self::Resume => false,
+        }
+    }
+}
+
+impl fmt::Display for NodeAction {
+    /// The name of the command.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Kill | Self::Signal(_) => "kill",
+            Self::Stop => "stop",
+            Self::Start => "start",
+            Self::Restart => "restart",
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+        })
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ActionRequest {
+    pub action: NodeAction,
+    pub select: Selector,
+    /// Time after which the action is reverted; `None` for never.
+    pub lasting: Option<Duration>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ActionResult {
+    /// The affected nodes: those that were not in the requested state before.
+    pub nodes: Vec<NodeId>,
+    /// Milliseconds until the nodes were in the requested state: exited, paused or ready.
+    pub took_ms: f64,
+    /// The previous leader of the metadata group, or of the partition in the selector.
+    pub old_leader: Option<String>,
+    /// The leader of the metadata group, or of the partition in the selector, after the action.
+    pub new_leader: Option<String>,
+    /// Milliseconds from the start of the action until another node reported a new leader. `None`
+    /// if the leader was not affected, or if no new one was reported in time.
+    pub election_ms: Option<f64>,
+    /// Such as "node-2 is not running".
+    pub warnings: Vec<String>,
+}
+
+/// A request of a client, one per line. The result is `()`, unless the variant's comment names
+/// another type.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "request", content = "with", rename_all = "snake_case")]
+pub enum Request {
+    /// Returns a [`ClusterStatus`](super::api::status::ClusterStatus).
+    Status,
+    /// The status without the figures for which the nodes have to be asked.
+    Nodes,
+    /// Returns an [`ActionResult`] when the action has taken effect.
+    Act(ActionRequest),
+    /// Returns when the command was executed. [`Command::Down`] only begins to stop the cluster:
+    /// the connection ends when the supervisor has exited.
+    Command(Command),
+    /// Returns a [`ClusterStatus`](super::api::status::ClusterStatus) when the cluster is ready.
+    WaitReady { timeout: Duration },
+    /// Returns the [`Activity`](super::traffic::Activity) of the clients.
+    Activity,
+    /// Writes the [`Traffic`](super::traffic::Traffic) to a new file, and returns its path. It is too
+    /// large for a response.
+    Traffic,
+    /// Adds a kill of the user's application to the faults of the traffic.
+    ApplicationKilled,
+    /// Returns every [`ClusterEvent`](super::api::event::ClusterEvent) from now on.
+    Subscribe,
+    /// Revert all faults when this connection is closed, unless [`Self::Release`] was sent before.
+    Guard,
+    /// Keep the current faults when this connection is closed.
+    Release,
+}
+
+/// A response to a client, one per line.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Response<T> {
+    /// The name of the cluster that responds.
+    pub cluster: String,
+    /// The directory of the cluster that responds.
+    pub directory: String,
+    pub result: Result<T, ControlError>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Command {
+    /// Apply an action to nodes. Clients cannot send this command. They send an `ActionRequest`
+    /// with a selector, which the supervisor resolves to nodes.
+    #[serde(skip)]
+    Act {
+        action: NodeAction,
+        nodes: Vec<NodeId>,
+        /// Time after which the action is reverted; `None` for never.
+        lasting: Option<Duration>,
+    },
+    /// Inject a network fault, which ends after the given time or with [`Self::Heal`].
+    Break(Fault, Option<Duration>),
+    /// The same between clients and nodes.
+    BreakClients(ClientFault, Option<Duration>),
+    /// End all network faults.
+    Heal,
+    /// Resume the paused nodes, and start those that are down.
+    StartAll,
+    /// Stop the cluster.
+    Down,
+}

@@ -1,0 +1,248 @@
+//! The state of a cluster as `up --json`, `status` and the control socket show it.
+//!
+//! Field names and shapes are a stable interface. `control/probe.rs` adds each node's partition
+//! counts and lag. These fields are empty for a node that does not answer.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::error::{ControlError, ControlErrorCode, Problem};
+use super::event::StartPhase;
+use super::exit::LastErrors;
+use crate::client::LeaderlessPartition;
+use crate::client::status::StatusPort;
+use crate::model::{ClusterId, LastingRetry, LostRecords, NodeId, NodePorts, ReplicaRole};
+
+/// A completed phase of the start.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct CompletedPhase {
+    pub name: StartPhase,
+    /// Milliseconds since the previous phase was completed.
+    pub ms: f64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ClusterState {
+    #[default]
+    Starting,
+    /// All nodes are ready.
+    Ready,
+    /// The start is complete, but some node is not ready.
+    Degraded,
+    Stopping,
+}
+
+impl ClusterState {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Starting => "starting",
+            Self::Ready => "ready",
+            Self::Degraded => "degraded",
+            Self::Stopping => "stopping",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NodeState {
+    /// Never started.
+    Idle,
+    /// Running, and has not been ready yet.
+    Starting,
+    /// Running, and has been ready.
+    Ready,
+    /// Stopped by SIGSTOP.
+    Paused,
+    /// Asked to stop, or killed, and not reaped yet.
+    Stopping,
+    Exited,
+}
+
+impl NodeState {
+    /// Whether the node can answer requests: it is running and not paused.
+    pub fn can_answer(self) -> bool {
+        matches!(self, Self::Starting | Self::Ready)
+    }
+}
+
+impl fmt::Display for NodeState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct ClusterStatus {
+    pub cluster: String,
+    pub state: ClusterState,
+    pub cluster_id: ClusterId,
+    /// The name of the engine; absent for our own node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine: Option<String>,
+    /// The leader of the metadata group, if known.
+    pub leader: Option<String>,
+    /// The term of the metadata leader.
+    pub term: Option<u64>,
+    /// Milliseconds from the start to READY; `None` before that.
+    pub took_ms: Option<f64>,
+    /// The phases completed so far.
+    pub phases: Vec<CompletedPhase>,
+    /// The bootstrap servers for Kafka clients.
+    pub bootstrap: String,
+    /// The same for clients in containers; absent without `--listen-containers`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_bootstrap: Option<String>,
+    /// Sorted by id.
+    pub nodes: Vec<NodeView>,
+    /// The injected faults that are active.
+    pub faults: Vec<FaultView>,
+    /// Partitions for which no ready node reports a leader; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leaderless_partitions: Vec<LeaderlessPartition>,
+    /// Work that nodes keep retrying; absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retries: Vec<LastingRetry>,
+    /// Partitions that have lost records; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<LostRecords>,
+    /// Whether Raft connections run without relays.
+    pub direct: bool,
+    /// Whether the directory is removed when the cluster stops.
+    pub ephemeral: bool,
+    pub supervisor_pid: u32,
+    pub directory: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct NodeView {
+    pub id: NodeId,
+    /// `node-1`.
+    pub name: String,
+    pub state: NodeState,
+    /// `None` if the node has no process.
+    pub pid: Option<u32>,
+    /// The node's role in the metadata group, if it is running and a leader is known.
+    pub role: Option<ReplicaRole>,
+    pub restarts: u32,
+    pub ports: NodePorts,
+    pub data_dir: String,
+    /// The path of the node's log file.
+    pub log: String,
+    /// What a running node waits for before it is ready.
+    pub waiting_for: Option<String>,
+    /// How the last process exited; `None` while the node has a process.
+    pub exit: Option<String>,
+    /// True if the process exited unexpectedly.
+    pub died: bool,
+    /// The term of the metadata leader that this node reports.
+    pub term: Option<u64>,
+    /// The index of the last metadata entry that the node has applied.
+    pub applied: Option<u64>,
+    /// `None` if the node does not answer.
+    pub load: Option<NodePartitionStats>,
+    /// The last errors of the latest process. They are not serialized.
+    #[serde(skip)]
+    pub last_errors: LastErrors,
+}
+
+/// Figures about a node's partitions, from the nodes' `/status`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodePartitionStats {
+    /// Partitions with a replica on this node.
+    pub partitions: usize,
+    /// Partitions that this node leads.
+    pub led: usize,
+    /// Records that the replicas on this node lack, in all partitions together; `None` if a leader
+    /// does not answer.
+    pub lag: Option<u64>,
+    /// Milliseconds since the node's process started; 0 with another engine.
+    pub uptime_ms: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FaultView {
+    /// The number of a fault between nodes; `None` for other faults.
+    pub id: Option<u64>,
+    /// The fault in words: `cut node-1..node-2`, `pause node-3`.
+    pub fault: String,
+    /// Milliseconds until the fault ends by itself; `None` if it lasts until it is healed.
+    pub ends_in_ms: Option<f64>,
+    /// When the fault ends by itself, on the supervisor's clock. It is not serialized.
+    #[serde(skip)]
+    pub ends_at: Option<Instant>,
+}
+
+impl FaultView {
+    /// A process fault that does not end by itself, for tests.
+    #[cfg(test)]
+    pub fn of(fault: &str) -> Self {
+        Self {
+            id: None,
+            fault: fault.to_owned(),
+            ends_in_ms: None,
+            ends_at: None,
+        }
+    }
+}
+
+impl ClusterStatus {
+    /// Updates the remaining time of each fault, because the status may have been published a while
+    /// ago.
+    pub fn count_down(&mut self, now: Instant) {
+        for fault in &mut self.faults {
+            let left = fault.ends_at.map(|at| at.saturating_duration_since(now));
+            fault.ends_in_ms = left.map(|left| left.as_secs_f64() * 1e3);
+        }
+    }
+
+    pub fn status_port(&self, node: &NodeView) -> StatusPort {
+        let own = node.ports.metrics.filter(|_| self.engine.is_none());
+        own.map_or(StatusPort::Kafka(node.ports.kafka), StatusPort::Http)
+    }
+
+    pub fn ready_nodes(&self) -> usize {
+        self.nodes.iter().filter(|node| node.is_ready()).count()
+    }
+
+    /// An error if a node is down or paused.
+    pub fn require_all_running(&self) -> Result<(), ControlError> {
+        let is_off = |node: &&NodeView| matches!(node.state, NodeState::Exited | NodeState::Paused);
+        let Some(node) = self.nodes.iter().find(is_off) else {
+            return Ok(());
+        };
+        let state = if node.state == NodeState::Paused {
+            "paused"
+        } else {
+            "down"
+        };
+        let message = format!("{} of cluster {} is {state}", node.name, self.cluster);
+        Err(ControlError::new(ControlErrorCode::Precondition, message)
+            .with_problem(&self.cluster, Problem::NotRunning))
+    }
+
+    /// Whether a fault of the links between nodes is active. Only these faults have an id.
+    pub fn has_link_fault(&self) -> bool {
+        self.faults.iter().any(|fault| fault.id.is_some())
+    }
+}
+
+impl NodeView {
+    /// Whether the node is running and reports that it is ready.
+    pub fn is_ready(&self) -> bool {
+        self.state == NodeState::Ready && self.waiting_for.is_none()
+    }
+
+    /// The error for a node that has exited after it was started again.
+    pub fn start_error(&self, cluster: &str) -> ControlError {
+        let exit = self.exit.as_deref().unwrap_or("unknown");
+        let message = format!("{} exited while starting: {exit}", self.name);
+        let error = ControlError::new(ControlErrorCode::NodeDied, message);
+        self.last_errors
+            .add_to(error)
+            .with_problem(cluster, Problem::NodeDied(self.id))
+    }
+}

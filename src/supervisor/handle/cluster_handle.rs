@@ -1,0 +1,494 @@
+//! A client for a running cluster, used by commands, tests and scenarios.
+//!
+//! Each call opens its own connection to the control socket. The call fails if the supervisor of
+//! another cluster responds, or if the cluster's directory is locked but no supervisor answers.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures::future::{join_all, try_join_all};
+use serde::de::DeserializeOwned;
+use tokio::io::AsyncWriteExt;
+use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
+use crate::model::{ClusterSpec, Engine, NodeId};
+use crate::supervisor::api::{
+    ActionRequest, ActionResult, ClusterEvent, ClusterName, ClusterStatus, Command, ControlError,
+    ControlErrorCode, NodeAction, NodeView, Problem, Request, Response, Selector,
+};
+use crate::supervisor::probe::{metadata_within, wait_until_ports_close};
+use crate::supervisor::process::lines::Lines;
+use crate::supervisor::relay::clients::fault::ClientFault;
+use crate::supervisor::relay::peers::{Fault, link_probe};
+use crate::supervisor::state_dir::user_dirs::{UserDirs, socket_name};
+use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
+use crate::supervisor::traffic::{Activity, Traffic};
+
+/// How long a new supervisor may take to bind its socket.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+/// Pause between two attempts to connect.
+const CONNECT_AGAIN: Duration = Duration::from_millis(5);
+/// Timeout of simple requests.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// Timeout of a probe through a link, which `net slow` may delay.
+const LINK_WITHIN: Duration = Duration::from_secs(5);
+/// Timeout of a request to one of our own nodes.
+const PROBE_WITHIN: Duration = Duration::from_secs(1);
+/// Timeout of actions, long enough for a rolling restart of many nodes. The supervisor has a
+/// shorter deadline for each node.
+const ACT_WITHIN: Duration = Duration::from_mins(10);
+
+#[derive(Debug, Clone)]
+pub struct ClusterHandle {
+    name: ClusterName,
+    dir: ClusterDir,
+    user_dirs: UserDirs,
+    /// The process id of the only supervisor that this handle may reach; `None` for any.
+    supervisor: Option<i32>,
+}
+
+/// The stored spec of a cluster, running or not.
+pub fn locate(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, ControlError> {
+    let dir = find_dir(user_dirs, name)?;
+    let spec = dir.load_spec();
+    let spec = spec.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
+    spec.ok_or_else(|| no_cluster(name))
+}
+
+/// Deletes a stopped cluster with all its data. If only the log of its supervisor is left, deletes
+/// the log.
+pub fn wipe(user_dirs: &UserDirs, name: &ClusterName) -> Result<(), ControlError> {
+    if find(user_dirs, name).is_none() {
+        let removed = std::fs::remove_file(user_dirs.supervisor_log(name));
+        return removed.map_err(|_none| no_cluster(name));
+    }
+    let refused = |error| ControlError::of(ControlErrorCode::Precondition, &error);
+    match take_existing(user_dirs, name) {
+        Ok(Some(ClaimResult::Taken(claimed))) => claimed.wipe_with_log().map_err(refused),
+        Ok(None) => Ok(()),
+        Ok(Some(ClaimResult::Busy(dir))) => {
+            Err(locked(name, dir.path(), "the cluster is still running"))
+        }
+        Err(error) => Err(refused(error)),
+    }
+}
+
+fn find_dir(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterDir, ControlError> {
+    find(user_dirs, name).ok_or_else(|| no_cluster(name))
+}
+
+fn no_cluster(name: &ClusterName) -> ControlError {
+    let message = format!("there is no cluster {name}");
+    ControlError::new(ControlErrorCode::NoCluster, message)
+        .with_problem(name.as_str(), Problem::NoCluster)
+}
+
+fn not_running(name: &ClusterName) -> ControlError {
+    let message = format!("cluster {name} is not running");
+    ControlError::new(ControlErrorCode::NotRunning, message)
+        .with_problem(name.as_str(), Problem::NotRunning)
+}
+
+fn locked(name: &ClusterName, directory: &Path, why: &str) -> ControlError {
+    let message = format!("the directory of cluster {name} is locked: {why}");
+    ControlError::new(ControlErrorCode::Locked, message)
+        .fact(format!("directory: {}", directory.display()))
+        .with_problem(name.as_str(), Problem::Locked(directory.to_owned()))
+}
+
+impl ClusterHandle {
+    /// Fails if the cluster is not running.
+    pub async fn connect(user_dirs: &UserDirs, name: &ClusterName) -> Result<Self, ControlError> {
+        let dir = find_dir(user_dirs, name)?;
+        let handle = Self {
+            name: name.clone(),
+            dir,
+            user_dirs: user_dirs.clone(),
+            supervisor: None,
+        };
+        drop(handle.dial().await?);
+        Ok(handle)
+    }
+
+    /// Restricts the handle to the supervisor that runs now. After a restart of the cluster, or if another
+    /// one takes its name, calls fail as for a cluster that is not running.
+    pub async fn pinned(self) -> Result<Self, ControlError> {
+        let supervisor = peer_pid(self.dial().await?.requests.as_ref());
+        Ok(Self { supervisor, ..self })
+    }
+
+    pub async fn has_stopped(&self) -> bool {
+        let dialled = self.dial().await;
+        dialled.is_err_and(|error| error.code == ControlErrorCode::NotRunning)
+    }
+
+    pub fn dir(&self) -> &ClusterDir {
+        &self.dir
+    }
+
+    /// The current status, including the nodes' partition counts and lag.
+    pub async fn status(&self) -> Result<ClusterStatus, ControlError> {
+        self.request(&Request::Status, ANSWER_WITHIN).await
+    }
+
+    /// The status without partition counts and lag. A paused node does not delay it.
+    pub async fn nodes(&self) -> Result<ClusterStatus, ControlError> {
+        self.request(&Request::Nodes, ANSWER_WITHIN).await
+    }
+
+    /// Starts the nodes that are down, and resumes those that are paused. Does not wait for them.
+    pub async fn start_all(&self) -> Result<(), ControlError> {
+        self.request(&Request::Command(Command::StartAll), ANSWER_WITHIN)
+            .await
+    }
+
+    pub async fn wait_ready(&self, timeout: Duration) -> Result<ClusterStatus, ControlError> {
+        let request = Request::WaitReady { timeout };
+        self.request(&request, timeout + ANSWER_WITHIN).await
+    }
+
+    /// Applies an action to nodes and waits until it has taken effect. After `lasting` it is
+    /// reverted.
+    pub async fn act(
+        &self,
+        action: NodeAction,
+        select: Selector,
+        lasting: Option<Duration>,
+    ) -> Result<ActionResult, ControlError> {
+        let request = Request::Act(ActionRequest {
+            action,
+            select,
+            lasting,
+        });
+        self.request(&request, ACT_WITHIN).await
+    }
+
+    /// Injects a network fault. Without `lasting` it stays until [`Self::heal`].
+    pub async fn break_links(
+        &self,
+        fault: Fault,
+        lasting: Option<Duration>,
+    ) -> Result<(), ControlError> {
+        let request = Request::Command(Command::Break(fault, lasting));
+        self.request(&request, READY_TIMEOUT).await
+    }
+
+    /// Like [`Self::break_links`], between clients and nodes.
+    pub async fn break_client_links(
+        &self,
+        fault: ClientFault,
+        lasting: Option<Duration>,
+    ) -> Result<(), ControlError> {
+        let request = Request::Command(Command::BreakClients(fault, lasting));
+        self.request(&request, ANSWER_WITHIN).await
+    }
+
+    pub async fn activity(&self) -> Result<Activity, ControlError> {
+        self.request(&Request::Activity, ANSWER_WITHIN).await
+    }
+
+    pub async fn note_application_kill(&self) -> Result<(), ControlError> {
+        self.request(&Request::ApplicationKilled, ANSWER_WITHIN)
+            .await
+    }
+
+    /// Everything that the relays have recorded of the clients.
+    pub async fn traffic(&self) -> Result<Traffic, ControlError> {
+        let path: PathBuf = self.request(&Request::Traffic, READY_TIMEOUT).await?;
+        let read = async {
+            let bytes = tokio::fs::read(&path).await?;
+            tokio::fs::remove_file(&path).await?;
+            rmp_serde::from_slice(&bytes).map_err(io::Error::other)
+        };
+        read.await
+            .map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))
+    }
+
+    /// Ends all network faults.
+    pub async fn heal(&self) -> Result<(), ControlError> {
+        let request = Request::Command(Command::Heal);
+        self.request(&request, READY_TIMEOUT).await
+    }
+
+    /// Checks that bytes pass from one node to another and back within this time. An error says
+    /// what happened instead.
+    pub async fn probe_link(
+        &self,
+        from: NodeId,
+        to: NodeId,
+        within: Duration,
+    ) -> Result<(), String> {
+        let (address, greeting) = link_probe::target(&self.dir, from, to).await?;
+        link_probe::answers(address, greeting, within).await
+    }
+
+    /// Marks a node as not ready if it does not answer, or if a network fault separates it from the
+    /// majority; and all nodes if that is the leader. The supervisor detects both only after a timeout.
+    pub async fn confirm_ready(&self, status: &mut ClusterStatus, engine: &Engine) {
+        let within = engine.request_timeout(PROBE_WITHIN);
+        let probes = status.nodes.iter().map(async |node| {
+            if !node.is_ready() {
+                return node.waiting_for.clone();
+            }
+            if metadata_within(node.ports.kafka, &[], within)
+                .await
+                .is_err()
+            {
+                return Some(format!("a Metadata response on port {}", node.ports.kafka));
+            }
+            let is_isolated = status.has_link_fault()
+                && !self
+                    .reaches_majority(node.id, status, within.max(LINK_WITHIN))
+                    .await;
+            is_isolated.then(|| String::from("links to a majority of the nodes"))
+        });
+        let results = join_all(probes).await;
+        for (node, waiting_for) in status.nodes.iter_mut().zip(results) {
+            node.waiting_for = waiting_for;
+        }
+        let is_lost_leader =
+            |node: &NodeView| status.leader.as_ref() == Some(&node.name) && !node.is_ready();
+        if status.nodes.iter().any(is_lost_leader) {
+            for node in status.nodes.iter_mut().filter(|node| node.is_ready()) {
+                node.waiting_for = Some(String::from("a new leader"));
+            }
+        }
+    }
+
+    /// An error if a network fault keeps one node from reaching another. A slow link is no error.
+    pub async fn require_links(&self, status: &ClusterStatus) -> Result<(), ControlError> {
+        let nodes = status
+            .nodes
+            .iter()
+            .filter(|_| status.has_link_fault())
+            .map(|node| node.id);
+        let links = nodes
+            .clone()
+            .flat_map(|from| nodes.clone().map(move |to| (from, to)));
+        let probes = links
+            .filter(|(from, to)| from != to)
+            .map(async |(from, to)| {
+                self.probe_link(from, to, LINK_WITHIN)
+                    .await
+                    .map_err(|_why| {
+                        let message = format!(
+                            "a network fault separates {from} and {to} of cluster {}",
+                            self.name
+                        );
+                        ControlError::new(ControlErrorCode::Precondition, message)
+                            .with_problem(self.name.as_str(), Problem::BrokenLink)
+                    })
+            });
+        try_join_all(probes).await.map(drop)
+    }
+
+    async fn reaches_majority(
+        &self,
+        from: NodeId,
+        status: &ClusterStatus,
+        within: Duration,
+    ) -> bool {
+        let peers = status.nodes.iter().filter(|peer| peer.id != from);
+        let probes = join_all(peers.map(|peer| self.probe_link(from, peer.id, within))).await;
+        probes.iter().flatten().count() >= status.nodes.len() / 2
+    }
+
+    /// Stops the cluster and waits until its supervisor has exited.
+    pub async fn down(&self) -> Result<(), ControlError> {
+        let mut connection = self.dial().await?;
+        let spec = self.dir.load_spec().ok().flatten();
+        let grace = spec
+            .as_ref()
+            .map_or(STOP_GRACE, |spec| spec.engine.down_grace());
+        let deadline = Instant::now() + grace + ANSWER_WITHIN;
+        let request = Request::Command(Command::Down);
+        self.exchange::<()>(&mut connection, &request, deadline)
+            .await?;
+        // Wait until the connection ends: the supervisor has then released its lock and exited.
+        let ended = timeout_at(deadline, connection.responses.next()).await;
+        ended.map(drop).map_err(|_elapsed| {
+            locked(&self.name, self.dir.path(), "its supervisor does not exit")
+        })?;
+        match spec.filter(|spec| !spec.engine.is_own()) {
+            Some(spec) => {
+                wait_until_ports_close(&spec.name, || {
+                    spec.node_ids()
+                        .map(|id| (id, spec.ports.of(id).kafka))
+                        .collect()
+                })
+                .await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Subscribes to all events from now on.
+    pub async fn subscribe(&self) -> Result<ClusterEvents, ControlError> {
+        let mut connection = self.dial().await?;
+        self.send(&mut connection, &Request::Subscribe).await?;
+        Ok(ClusterEvents { connection })
+    }
+
+    /// The supervisor reverts all faults when the returned guard is dropped or this process exits.
+    /// [`FaultGuard::release`] prevents that.
+    pub async fn guard(&self) -> Result<FaultGuard, ControlError> {
+        let mut connection = self.dial().await?;
+        let deadline = Instant::now() + ANSWER_WITHIN;
+        self.exchange::<()>(&mut connection, &Request::Guard, deadline)
+            .await?;
+        Ok(FaultGuard {
+            handle: self.clone(),
+            connection,
+        })
+    }
+
+    async fn request<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        within: Duration,
+    ) -> Result<T, ControlError> {
+        let mut connection = self.dial().await?;
+        let deadline = Instant::now() + within;
+        self.exchange(&mut connection, request, deadline).await
+    }
+
+    async fn exchange<T: DeserializeOwned>(
+        &self,
+        connection: &mut Connection,
+        request: &Request,
+        deadline: Instant,
+    ) -> Result<T, ControlError> {
+        self.send(connection, request).await?;
+        let line = timeout_at(deadline, connection.responses.next()).await;
+        let silent = |why: &str| locked(&self.name, self.dir.path(), why);
+        let line = line.map_err(|_elapsed| silent("its supervisor does not answer"))?;
+        let Ok(Some(line)) = line else {
+            return Err(not_running(&self.name).fact("its supervisor has just exited"));
+        };
+        let response: Response<T> = serde_json::from_str(&line)
+            .map_err(|_| silent("its supervisor may be another version of chronik-dev"))?;
+        let Response {
+            cluster, directory, ..
+        } = &response;
+        if cluster != self.name.as_str() || Path::new(directory) != self.dir.path() {
+            let why = format!("the supervisor of cluster {cluster} in {directory} answered");
+            return Err(silent(&why));
+        }
+        response.result
+    }
+
+    async fn send(
+        &self,
+        connection: &mut Connection,
+        request: &Request,
+    ) -> Result<(), ControlError> {
+        let line = serde_json::to_string(request).expect("a request is plain data") + "\n";
+        let sent = connection.requests.write_all(line.as_bytes()).await;
+        sent.map_err(|error| not_running(&self.name).fact(format!("caused by: {error}")))
+    }
+
+    /// Connects. A supervisor that holds the lock may not have bound its socket yet, so this
+    /// retries.
+    async fn dial(&self) -> Result<Connection, ControlError> {
+        let deadline = Instant::now() + CONNECT_WITHIN;
+        loop {
+            let error = match self.connect_once().await {
+                Ok(stream) if self.supervisor.is_some() && self.supervisor != peer_pid(&stream) => {
+                    return Err(
+                        not_running(&self.name).fact("another supervisor has taken its place")
+                    );
+                }
+                Ok(stream) => return Ok(Connection::new(stream)),
+                Err(error) => error,
+            };
+            if !self.dir.is_locked() {
+                return Err(not_running(&self.name));
+            }
+            if Instant::now() > deadline || !is_temporary(&error) {
+                let locked = locked(&self.name, self.dir.path(), "no supervisor answers");
+                return Err(locked.fact(format!("caused by: {error}")));
+            }
+            sleep(CONNECT_AGAIN).await;
+        }
+    }
+
+    async fn connect_once(&self) -> io::Result<UnixStream> {
+        // The supervisor of an earlier version has not stored the path.
+        let computed = |_| self.user_dirs.socket(self.name.as_str(), self.dir.path());
+        let path = self
+            .dir
+            .socket()
+            .or_else(computed)
+            .map_err(io::Error::other)?;
+        // The path is empty while the supervisor writes it. A copy of a directory has the path of the original.
+        if !path.ends_with(socket_name(self.name.as_str(), self.dir.path())) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        UnixStream::connect(path).await
+    }
+}
+
+fn peer_pid(stream: &UnixStream) -> Option<i32> {
+    stream.peer_cred().ok()?.pid()
+}
+
+/// Whether another attempt to connect may succeed a moment later.
+fn is_temporary(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
+    )
+}
+
+#[derive(Debug)]
+struct Connection {
+    responses: Lines<OwnedReadHalf>,
+    requests: OwnedWriteHalf,
+}
+
+impl Connection {
+    fn new(stream: UnixStream) -> Self {
+        let (read, requests) = stream.into_split();
+        Self {
+            responses: Lines::new(read),
+            requests,
+        }
+    }
+}
+
+/// A connection to the supervisor. When it is closed, the supervisor reverts all faults.
+#[derive(Debug)]
+pub struct FaultGuard {
+    handle: ClusterHandle,
+    connection: Connection,
+}
+
+impl FaultGuard {
+    /// Keeps the active faults when the connection is closed.
+    pub async fn release(mut self) -> Result<(), ControlError> {
+        let deadline = Instant::now() + ANSWER_WITHIN;
+        let connection = &mut self.connection;
+        let released = self
+            .handle
+            .exchange(connection, &Request::Release, deadline);
+        released.await
+    }
+}
+
+#[derive(Debug)]
+pub struct ClusterEvents {
+    connection: Connection,
+}
+
+impl ClusterEvents {
+    /// The next event; `None` if the supervisor has exited.
+    pub async fn next(&mut self) -> Option<ClusterEvent> {
+        let line = self.connection.responses.next().await.ok()??;
+        let response: Response<ClusterEvent> = serde_json::from_str(&line).ok()?;
+        response.result.ok()
+    }
+}

@@ -1,0 +1,6 @@
+//! The caller's side: launches a supervisor, and sends requests to one that runs.
+
+pub mod cluster_handle;
+pub mod launcher;
+pub mod profile;
+pub mod repair;

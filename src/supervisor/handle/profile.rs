@@ -1,0 +1,44 @@
+//! Registers the broker profiles of a cluster.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::cluster_handle::ClusterHandle;
+use crate::client::profiles::{BrokerProfile, IdentityCheck};
+use crate::model::{ClusterSpec, NodeId};
+use crate::supervisor::probe::loopback;
+
+/// Registers the version limits of the cluster's engine. With a `supervisor`, each later connection
+/// also checks that it has reached this cluster, and not one that has taken over its port.
+pub fn register_profiles(spec: &ClusterSpec, supervisor: Option<&ClusterHandle>) {
+    for node in spec.node_ids() {
+        let profile = BrokerProfile {
+            max_versions: spec.engine.max_versions(),
+            identity: supervisor.map(|handle| identity(spec, handle.clone(), node)),
+        };
+        profile
+            .clone()
+            .register(loopback(spec.ports.of(node).kafka));
+        profile.register(loopback(spec.advertised_port(node)));
+    }
+}
+
+/// Another engine may report no cluster id, or one of its own. Then the supervisor confirms that the
+/// node's process runs: it would have exited without its port.
+fn identity(spec: &ClusterSpec, supervisor: ClusterHandle, node: NodeId) -> IdentityCheck {
+    let (id, is_own) = (spec.id, spec.engine.is_own());
+    Arc::new(move |reported| {
+        let supervisor = supervisor.clone();
+        let is_expected = async move {
+            if is_own {
+                return reported == Some(id.to_string());
+            }
+            let status = supervisor.nodes().await;
+            status.is_ok_and(|status| {
+                status.cluster_id == id && status.nodes[node.position()].pid.is_some()
+            })
+        };
+        is_expected.boxed()
+    })
+}

@@ -1,0 +1,185 @@
+//! Requests that the supervisor sends to nodes, as any client could: Metadata, `/health/ready` and
+//! `/status`.
+//!
+//! Probes of a starting node repeat every few milliseconds until they succeed. The supervisor
+//! aborts them when the node's process exits.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use super::api::{
+    ClusterStatus, ControlError, ControlErrorCode, NodePartitionStats, NodeState, Problem,
+};
+use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
+use crate::client::admin::{Admin, ClusterView};
+use crate::client::status::StatusConnection;
+use crate::client::{http, leaderless};
+use crate::model::{NodeId, NodePorts, NodeStatus};
+
+/// Timeout of one request of a probe.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// Pause between two requests of a probe.
+const ASK_AGAIN: Duration = Duration::from_millis(5);
+/// Timeout of the requests for the command `status`, in case a node hangs.
+const STATUS_WITHIN: Duration = Duration::from_millis(500);
+/// The children of an engine's command are killed after it, and need this long to close their ports.
+const CLOSED_WITHIN: Duration = Duration::from_secs(3);
+/// The time in which the kernel refuses a connection to a closed port, also on a busy machine.
+const REFUSED_WITHIN: Duration = Duration::from_millis(250);
+
+/// Sends Metadata requests to a node until it lists `required` brokers.
+pub async fn brokers(
+    process_id: NodeProcessId,
+    ports: NodePorts,
+    required: usize,
+    events: mpsc::Sender<impl From<ProcessEvent>>,
+) {
+    repeat(process_id, events, || async move {
+        let view = metadata(ports.kafka, &[]).await;
+        match view.map(|view| view.brokers.len()) {
+            Ok(brokers) => (NodeEvent::Brokers(brokers), brokers >= required),
+            Err(reason) => (NodeEvent::ProbeFailed(reason), false),
+        }
+    })
+    .await;
+}
+
+/// Requests `/health/ready` from a node until it returns 200.
+pub async fn health(
+    process_id: NodeProcessId,
+    ports: NodePorts,
+    events: mpsc::Sender<impl From<ProcessEvent>>,
+) {
+    let address = loopback(ports.metrics.expect("our own node has this port"));
+    repeat(process_id, events, || async move {
+        let reason = match http::get(address, "/health/ready", ANSWER_WITHIN).await {
+            Ok((200, _)) => return (NodeEvent::Healthy, true),
+            Ok((_, body)) => String::from_utf8_lossy(&body).trim().to_owned(),
+            Err(error) => error.to_string(),
+        };
+        (NodeEvent::ProbeFailed(reason), false)
+    })
+    .await;
+}
+
+/// Repeats a probe until it returns `true`, and sends each result as an event.
+async fn repeat<F: Future<Output = (NodeEvent, bool)>>(
+    process_id: NodeProcessId,
+    events: mpsc::Sender<impl From<ProcessEvent>>,
+    probe: impl Fn() -> F,
+) {
+    loop {
+        let (event, last) = probe().await;
+        let sent = events.send(ProcessEvent(process_id, event).into()).await;
+        if last || sent.is_err() {
+            return;
+        }
+        sleep(ASK_AGAIN).await;
+    }
+}
+
+/// The Metadata response of the broker on `port` for these topics.
+pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, String> {
+    metadata_within(port, topics, ANSWER_WITHIN).await
+}
+
+/// [`metadata`] with another timeout for each request.
+pub async fn metadata_within(
+    port: u16,
+    topics: &[&str],
+    within: Duration,
+) -> Result<ClusterView, String> {
+    let admin = Admin::connect(loopback(port), within).await;
+    let admin = admin.map_err(|error| error.to_string())?;
+    let view = admin.metadata(Some(topics)).await;
+    view.map_err(|error| error.to_string())
+}
+
+/// Adds the nodes' [`NodePartitionStats`], retries, losses and the partitions without a leader to the status. If a
+/// node does not answer in time, its `load` stays empty.
+pub async fn fill_in(status: &mut ClusterStatus) {
+    let answers = node_statuses(status).await;
+    for answer in &answers {
+        let load = load(answer, &answers);
+        if let Some(node) = status.nodes.iter_mut().find(|node| node.id == answer.node) {
+            node.load = Some(load);
+        }
+    }
+    let newest = answers.iter().max_by_key(|node| node.metadata.applied);
+    status.losses = newest.map(|node| node.losses.clone()).unwrap_or_default();
+    status.retries = answers.into_iter().flat_map(|node| node.retries).collect();
+    let ready = status.nodes.iter().filter(|node| node.is_ready());
+    let brokers: Vec<SocketAddr> = ready.map(|node| loopback(node.ports.kafka)).collect();
+    status.leaderless_partitions = leaderless(&brokers, None, STATUS_WITHIN).await;
+}
+
+/// What the running nodes report, except those that do not answer in time.
+pub async fn node_statuses(status: &ClusterStatus) -> Vec<NodeStatus> {
+    let running = status.nodes.iter();
+    let running = running.filter(|node| node.pid.is_some() && node.state != NodeState::Paused);
+    let requests = running.map(async |node| {
+        let connection = StatusConnection::open(status.status_port(node), STATUS_WITHIN);
+        connection.await?.get(node.id).await
+    });
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
+fn load(node: &NodeStatus, all: &[NodeStatus]) -> NodePartitionStats {
+    let mine = |leader: Option<NodeId>| leader == Some(node.node);
+    let lags = node.partitions.iter().map(|partition| {
+        let leader = all
+            .iter()
+            .find(|other| Some(other.node) == partition.leader)?;
+        let there = leader.partitions.iter().find(|there| {
+            there.topic_id == partition.topic_id && there.partition == partition.partition
+        })?;
+        u64::try_from((there.log_end - partition.log_end).max(0)).ok()
+    });
+    NodePartitionStats {
+        partitions: node.partitions.len(),
+        led: node.partitions.iter().filter(|p| mine(p.leader)).count(),
+        lag: lags.sum(),
+        uptime_ms: node.uptime_ms,
+    }
+}
+
+pub fn loopback(port: u16) -> SocketAddr {
+    SocketAddr::from((Ipv4Addr::LOCALHOST, port))
+}
+
+/// Whether a process listens on a loopback port. The kernel answers at once, unless the backlog is full.
+pub fn is_listening(port: u16) -> bool {
+    match std::net::TcpStream::connect_timeout(&loopback(port), REFUSED_WITHIN) {
+        Ok(_connection) => true,
+        Err(error) => error.kind() == std::io::ErrorKind::TimedOut,
+    }
+}
+
+/// Proves that the brokers of another engine have ended with their commands. A broker in another
+/// process group, such as one in a container, does not get the signal. `exited` returns the nodes whose
+/// commands have exited, with their Kafka ports.
+pub async fn wait_until_ports_close(
+    cluster: &str,
+    exited: impl Fn() -> BTreeMap<NodeId, u16>,
+) -> Result<(), ControlError> {
+    let deadline = Instant::now() + CLOSED_WITHIN;
+    while let Some((node, port)) = exited().into_iter().find(|(_, port)| is_listening(*port)) {
+        if Instant::now() > deadline {
+            let message =
+                format!("the command of {node} has exited, but port {port} is still open");
+            return Err(detached_broker(cluster, message));
+        }
+        sleep(ASK_AGAIN).await;
+    }
+    Ok(())
+}
+
+pub fn detached_broker(cluster: &str, message: String) -> ControlError {
+    ControlError::new(ControlErrorCode::Precondition, message)
+        .with_problem(cluster, Problem::DetachedBroker)
+}

@@ -1,0 +1,166 @@
+//! Relays between clients and nodes. They understand Kafka's protocol, inject faults, and record
+//! what clients send and receive.
+//!
+//! ```text
+//! client ──▶ relay of node 1 ──▶ Kafka port of node 1
+//!              connection   reads frames, keeps their order, applies the faults
+//!              rewrite      error responses, and the addresses of brokers
+//!              observer     turns messages into the events of `traffic`
+//! ```
+
+mod connection;
+pub mod fault;
+mod observer;
+pub mod recorder;
+mod rewrite;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::peers::{FaultError, MAX_DELAY, MAX_FAULTS};
+use super::runtime::RelayRuntime;
+use crate::model::{ClientListener, ClusterSpec, NodeId};
+use crate::ports::{BindError, accept, bind_address};
+use crate::supervisor::api::{ControlError, ControlErrorCode, FaultView, Problem};
+use connection::ClientRoute;
+use fault::{ActiveClientFault, ClientEffect, ClientFault};
+use recorder::SharedRecorder;
+
+#[derive(Debug)]
+pub struct ClientRelays {
+    listeners: Vec<ClientListener>,
+    max_connections: usize,
+    faults: watch::Sender<Vec<ActiveClientFault>>,
+    recorder: SharedRecorder,
+    /// The relays of the nodes that have a process.
+    open: BTreeMap<NodeId, JoinSet<()>>,
+    /// The last field, because the tasks above run on it.
+    runtime: RelayRuntime,
+}
+
+pub fn no_client_links(cluster: &str) -> ControlError {
+    let message = format!("cluster {cluster} has no relays between clients and nodes");
+    ControlError::new(ControlErrorCode::Precondition, message)
+        .with_problem(cluster, Problem::NoClientLinks)
+}
+
+impl ClientRelays {
+    /// `None` if the cluster has no such relays.
+    pub fn start(spec: &ClusterSpec) -> io::Result<Option<Self>> {
+        let listeners: Vec<_> = spec
+            .client_links
+            .iter()
+            .chain(&spec.containers)
+            .cloned()
+            .collect();
+        if listeners.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Self {
+            listeners,
+            max_connections: spec.settings.max_connections(),
+            faults: watch::Sender::default(),
+            recorder: spec
+                .client_links
+                .as_ref()
+                .map_or_else(SharedRecorder::off, |_| SharedRecorder::new()),
+            open: BTreeMap::new(),
+            runtime: RelayRuntime::open("client-relays")?,
+        }))
+    }
+
+    pub fn listen(&mut self, node: NodeId, kafka_port: u16) -> Result<(), BindError> {
+        let _entered = self.runtime.handle().enter();
+        let mut tasks = JoinSet::new();
+        for listener in &self.listeners {
+            let socket = bind_address((listener.address, listener.ports[node.position()]).into())?;
+            let route = ClientRoute {
+                node,
+                kafka_port,
+                listener: listener.clone(),
+                faults: self.faults.clone(),
+                recorder: self.recorder(),
+            };
+            tasks.spawn(serve([socket], route, self.max_connections));
+        }
+        self.open.insert(node, tasks);
+        Ok(())
+    }
+
+    /// Closes the connections to a node. New ones are refused, as they are by a dead broker.
+    pub fn close(&mut self, node: NodeId) {
+        self.open.remove(&node);
+    }
+
+    pub fn apply(&self, fault: ClientFault, lasting: Option<Duration>) -> Result<(), FaultError> {
+        if let ClientEffect::Slow(delay) = fault.effect
+            && (delay.is_zero() || delay > MAX_DELAY)
+        {
+            return Err(FaultError::Delay(delay));
+        }
+        if self.faults.borrow().len() >= MAX_FAULTS {
+            return Err(FaultError::TooMany(MAX_FAULTS));
+        }
+        let end = |lasting| {
+            Instant::now()
+                .checked_add(lasting)
+                .ok_or(FaultError::TooLong(lasting))
+        };
+        let until = lasting.map(end).transpose()?;
+
+        let active = ActiveClientFault {
+            fault,
+            until,
+            used: 0,
+        };
+        self.faults.send_modify(|faults| faults.push(active));
+        Ok(())
+    }
+
+    pub fn end_faults(&self, ends: impl Fn(&ActiveClientFault) -> bool) {
+        self.faults
+            .send_if_modified(|faults| faults.extract_if(.., |it| ends(it)).count() > 0);
+    }
+
+    pub fn faults(&self) -> Vec<ActiveClientFault> {
+        self.faults.borrow().clone()
+    }
+
+    /// Updates the faults in the recording. A fault for requests counts from the first one that it hits.
+    pub fn record_faults(&self, active: &[FaultView]) {
+        let faults = self.faults.borrow();
+        let unused = faults
+            .iter()
+            .filter(|it| it.used == 0 && it.fault.effect.filter().is_some());
+        let unused: Vec<String> = unused.map(|it| it.fault.to_string()).collect();
+        let names = active.iter().filter(|it| !unused.contains(&it.fault));
+        let names: Vec<&str> = names.map(|it| it.fault.as_str()).collect();
+        self.recorder.lock().set_faults(&names);
+    }
+
+    pub fn watch(&self) -> watch::Receiver<Vec<ActiveClientFault>> {
+        self.faults.subscribe()
+    }
+
+    pub fn recorder(&self) -> SharedRecorder {
+        self.recorder.clone()
+    }
+}
+
+async fn serve(listener: [TcpListener; 1], route: ClientRoute, max_connections: usize) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            (client, _) = accept(&listener) => if connections.len() < max_connections {
+                connections.spawn(connection::relay(client, route.clone()));
+            },
+            Some(_ended) = connections.join_next() => {}
+        }
+    }
+}

@@ -1,0 +1,362 @@
+//! Turns the requests and responses of one connection into the events of the traffic.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::{
+    FetchRequest, FetchResponse, ProduceRequest, RequestKind, ResponseKind, TopicName,
+};
+
+use super::recorder::SharedRecorder;
+use crate::protocol::records::{BatchHeader, Batches, Records};
+use crate::supervisor::api::traffic::{
+    BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, SentBatch, digest,
+};
+
+/// Errors that are a normal part of joining a group: REBALANCE_IN_PROGRESS and MEMBER_ID_REQUIRED.
+const ROUTINE: [i16; 2] = [27, 79];
+
+/// The offset at which a connection fetches each partition. In a fetch session, a request names only
+/// the offsets that have changed.
+pub type FetchPositions = HashMap<Partition, i64>;
+
+pub struct ConnectionObserver {
+    recorder: SharedRecorder,
+    client_id: String,
+    client: usize,
+    connection: u64,
+}
+
+/// A request without a response yet. If it is dropped, its batches are recorded as not acked.
+pub struct ObservedRequest<'a> {
+    observer: &'a ConnectionObserver,
+    /// `None` once it is recorded.
+    body: Option<RequestKind>,
+    sent: Duration,
+}
+
+/// The result for one partition of a response, or for the whole response.
+pub struct ResultCode<'a> {
+    pub topic: &'a str,
+    index: i32,
+    pub code: i16,
+    /// The base offset in a produce response.
+    offset: i64,
+}
+
+pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
+    let of = |topic, index, code| ResultCode {
+        topic,
+        index,
+        code,
+        offset: -1,
+    };
+    let whole = |code| vec![of("", -1, code)];
+    macro_rules! partitions {
+        ($topics:expr, $name:ident) => {
+            $topics.iter().flat_map(|topic| {
+                let all = topic.partitions.iter();
+                all.map(|it| of(topic.$name.as_str(), it.partition_index, it.error_code))
+            })
+        };
+    }
+    match response {
+        ResponseKind::Produce(it) => {
+            let results = it.responses.iter().flat_map(|topic| {
+                topic.partition_responses.iter().map(|it| ResultCode {
+                    offset: it.base_offset,
+                    ..of(topic.name.as_str(), it.index, it.error_code)
+                })
+            });
+            results.collect()
+        }
+        ResponseKind::Fetch(it) => partitions!(it.responses, topic).collect(),
+        ResponseKind::OffsetCommit(it) => partitions!(it.topics, name).collect(),
+        ResponseKind::TxnOffsetCommit(it) => partitions!(it.topics, name).collect(),
+        ResponseKind::Metadata(it) => {
+            let results = it.topics.iter().map(|topic| {
+                let codes = topic.partitions.iter().map(|it| it.error_code);
+                let name = topic.name.as_ref().map_or("", |name| name.as_str());
+                of(name, -1, codes.max().unwrap_or(topic.error_code))
+            });
+            results.collect()
+        }
+        ResponseKind::FindCoordinator(it) => whole(
+            it.coordinators
+                .first()
+                .map_or(it.error_code, |it| it.error_code),
+        ),
+        ResponseKind::JoinGroup(it) => whole(it.error_code),
+        ResponseKind::InitProducerId(it) => whole(it.error_code),
+        _ => Vec::new(),
+    }
+}
+
+fn partition(topic: &TopicName, index: i32) -> Partition {
+    Partition {
+        topic: topic.as_str().into(),
+        index,
+    }
+}
+
+fn batches(records: Option<&Bytes>) -> impl Iterator<Item = (BatchHeader, Bytes)> {
+    let batches = Batches::new(records.cloned().unwrap_or_default()).flatten();
+    batches.filter_map(|batch| Some((BatchHeader::parse(&batch).ok()?, batch)))
+}
+
+fn result_of<'a>(results: &'a [ResultCode<'a>], of: &Partition) -> Option<&'a ResultCode<'a>> {
+    results
+        .iter()
+        .find(|it| it.index == of.index && it.topic == &*of.topic)
+}
+
+impl ConnectionObserver {
+    pub fn new(recorder: SharedRecorder, client_id: String) -> Self {
+        let (client, connection) = recorder.lock().connect(&client_id);
+        Self {
+            recorder,
+            client_id,
+            client,
+            connection,
+        }
+    }
+
+    pub fn client_id(&self) -> &str {
+        &self.client_id
+    }
+
+    /// Whether the client has this id, or belongs to this group.
+    pub fn is_named(&self, name: &str) -> bool {
+        self.client_id == name || self.with_client(|it| it.groups.contains(name)) == Some(true)
+    }
+
+    fn with_client<T>(&self, access: impl FnOnce(&mut Client) -> T) -> Option<T> {
+        self.recorder.lock().client(self.client).map(access)
+    }
+
+    pub fn request(&self, body: RequestKind) -> ObservedRequest<'_> {
+        let sent = self.recorder.lock().now();
+        self.with_client(|client| match &body {
+            RequestKind::ApiVersions(it) if !it.client_software_name.is_empty() => {
+                client.software = Some(format!(
+                    "{} {}",
+                    it.client_software_name, it.client_software_version
+                ));
+            }
+            RequestKind::Fetch(_) => {
+                client.last_fetch = Some(sent);
+                if client.leaves_silently {
+                    client.left.clear();
+                }
+            }
+            RequestKind::JoinGroup(it) => {
+                client.groups.insert(it.group_id.to_string());
+                client.left.remove(it.group_id.as_str());
+                client.leaves_silently =
+                    it.group_instance_id.is_some() || client.id.contains("-StreamThread-");
+            }
+
+            RequestKind::OffsetCommit(it)
+                if client.last_fetch.is_some() && !client.groups.contains(it.group_id.as_str()) =>
+            {
+                client.groups.insert(it.group_id.to_string());
+                client.leaves_silently = true;
+            }
+            RequestKind::LeaveGroup(it) => drop(client.left.insert(it.group_id.to_string(), sent)),
+            _ => {}
+        });
+        ObservedRequest {
+            observer: self,
+            body: Some(body),
+            sent,
+        }
+    }
+
+    /// The client has closed a connection on which it had fetched.
+    pub fn consumer_closed(&self) {
+        let now = self.recorder.lock().now();
+        self.with_client(|client| {
+            let groups = client.groups.iter().filter(|_| client.leaves_silently);
+            client.left.extend(groups.map(|group| (group.clone(), now)));
+        });
+    }
+
+    fn note_incident(&self, kind: IncidentKind) {
+        self.recorder.lock().note_incident(self.client, kind);
+    }
+
+    fn fetched(
+        &self,
+        request: &FetchRequest,
+        response: &FetchResponse,
+        positions: &mut FetchPositions,
+    ) {
+        for topic in &request.topics {
+            for it in &topic.partitions {
+                let (partition, offset) = (partition(&topic.topic, it.partition), it.fetch_offset);
+                if positions.insert(partition.clone(), offset).is_none() {
+                    self.note_fetch(partition, offset..offset, 0);
+                }
+            }
+        }
+        for topic in &response.responses {
+            for it in &topic.partitions {
+                let partition = partition(&topic.topic, it.partition_index);
+                let (mut from, mut to, mut records) = (positions.get(&partition).copied(), 0, 0);
+                for (header, _) in batches(it.records.as_ref()) {
+                    to = header.last_offset().saturating_add(1);
+                    let wanted = to.saturating_sub(*from.get_or_insert(header.base_offset));
+                    if !header.is_control() {
+                        records += wanted.min(header.count.into()).max(0) as u64;
+                    }
+                }
+                if let Some(from) = from.filter(|from| (0..to).contains(from)) {
+                    self.note_fetch(partition, from..to, records);
+                }
+            }
+        }
+    }
+
+    fn note_fetch(&self, partition: Partition, offsets: std::ops::Range<i64>, records: u64) {
+        let mut recorder = self.recorder.lock();
+        if records > 0 {
+            recorder.note_records(&partition, records);
+        }
+        let fetch = FetchedRange {
+            client: self.client,
+            partition,
+            offsets,
+            records,
+            at: recorder.now(),
+        };
+        recorder.record(0, |traffic| traffic.fetches.push(fetch));
+    }
+}
+
+impl Drop for ConnectionObserver {
+    fn drop(&mut self) {
+        self.recorder.lock().disconnect();
+    }
+}
+
+impl ObservedRequest<'_> {
+    /// Records the response that the client gets.
+    pub fn answered(mut self, response: &ResponseKind, positions: &mut FetchPositions) {
+        let results = result_codes(response);
+        let error = results.iter().map(|it| it.code).find(|code| *code != 0);
+        if let Some(code) = error.filter(|code| !ROUTINE.contains(code)) {
+            self.observer.note_incident(IncidentKind::Error(code));
+        }
+        match (self.body.take(), response) {
+            (Some(RequestKind::Produce(request)), _) => self.produced(&request, &results),
+            (Some(RequestKind::Fetch(request)), ResponseKind::Fetch(response)) => {
+                self.observer.fetched(&request, response, positions);
+            }
+            (Some(RequestKind::JoinGroup(_)), _) if error.is_none() => {
+                self.observer.note_incident(IncidentKind::Rebalance);
+            }
+            (Some(request), _) => self.committed(&request, &results),
+            (None, _) => {}
+        }
+    }
+
+    fn produced(&self, request: &ProduceRequest, results: &[ResultCode<'_>]) {
+        for topic in &request.topic_data {
+            for data in &topic.partition_data {
+                let partition = partition(&topic.name, data.index);
+                for (header, bytes) in batches(data.records.as_ref()) {
+                    let result = match result_of(results, &partition) {
+                        Some(it) if it.code == 0 => BatchResult::Acked { offset: it.offset },
+                        other => {
+                            let records = Records::of(&bytes).into_iter().flatten().flatten();
+                            BatchResult::Unacked {
+                                error: other.map(|it| it.code),
+                                digests: records.map(|it| digest(&it)).collect(),
+                            }
+                        }
+                    };
+                    self.note_batch(partition.clone(), (header, request.acks), result);
+                }
+            }
+        }
+    }
+
+    fn note_batch(
+        &self,
+        partition: Partition,
+        (header, acks): (BatchHeader, i16),
+        result: BatchResult,
+    ) {
+        let mut recorder = self.observer.recorder.lock();
+        let batch = SentBatch {
+            client: self.observer.client,
+            connection: self.observer.connection,
+            partition,
+            crc: header.crc,
+            timestamp_ms: header.base_timestamp,
+            records: header.count.max(0) as u32,
+            acks,
+            idempotent: header.is_idempotent(),
+            transactional: header.is_transactional(),
+            sent: self.sent,
+            ended: recorder.now(),
+            result,
+        };
+        if batch.acked().is_some() || acks == 0 {
+            recorder.note_records(&batch.partition, batch.records.into());
+        }
+        recorder.record(size_of_val(batch.unacked()), |traffic| {
+            traffic.batches.push(batch);
+        });
+    }
+
+    fn committed(&self, request: &RequestKind, results: &[ResultCode<'_>]) {
+        // The two requests have the same fields, but no common type.
+        macro_rules! offsets {
+            ($request:expr) => {
+                Vec::from_iter($request.topics.iter().flat_map(|topic| {
+                    let all = topic.partitions.iter();
+                    all.map(|it| {
+                        (
+                            partition(&topic.name, it.partition_index),
+                            it.committed_offset,
+                        )
+                    })
+                }))
+            };
+        }
+        let (group, offsets, transactional) = match request {
+            RequestKind::OffsetCommit(it) => (&it.group_id, offsets!(it), false),
+            RequestKind::TxnOffsetCommit(it) => (&it.group_id, offsets!(it), true),
+            _ => return,
+        };
+        for (partition, offset) in offsets {
+            if offset >= 0 && result_of(results, &partition).is_some_and(|it| it.code == 0) {
+                let commit = CommittedOffset {
+                    client: self.observer.client,
+                    group: group.as_str().into(),
+                    partition,
+                    offset,
+                    transactional,
+                    at: self.sent,
+                };
+                self.observer
+                    .recorder
+                    .lock()
+                    .record(group.len(), |traffic| traffic.commits.push(commit));
+            }
+        }
+    }
+}
+
+impl Drop for ObservedRequest<'_> {
+    fn drop(&mut self) {
+        if let Some(RequestKind::Produce(request)) = &self.body {
+            self.produced(request, &[]);
+            if request.acks != 0 {
+                self.observer.note_incident(IncidentKind::NoResponse);
+            }
+        }
+    }
+}

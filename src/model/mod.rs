@@ -23,9 +23,9 @@ mod voters;
 pub use bug::Bug;
 pub use cluster::{ClientListener, ClusterSpec, NodePorts, PortPlan, Service};
 pub use duration::{DurationError, parse_duration, show_duration};
-pub use engine::Engine;
-pub use ids::MemberId;
-pub use ids::{BootId, ClusterId, GroupId, NodeId, TopicId};
+pub use engine::{Capability, Engine};
+
+pub use ids::{BootId, ClusterId, GroupId, MemberId, NodeId, TopicId};
 pub use invariant::Invariant;
 pub use metadata_outcome::MetadataOutcome;
 pub use node::{NodeSpec, Peer};

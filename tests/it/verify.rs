@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use chronik_dev::model::{Engine, NodeId};
-use chronik_dev::scenarios::catalog::Scenario;
+use chronik_dev::scenarios::catalog;
 use chronik_dev::scenarios::history::{
     ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult, Header, Healed,
     LoadClient, MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent, PartitionSeen,
@@ -22,7 +22,9 @@ const RECORDS: u32 = 600;
 fn header() -> Header {
     Header {
         engine: None,
-        limits: Some(Scenario::TopicReplication.limits(&Engine::Own, std::time::Duration::ZERO)),
+        limits: Some(
+            catalog::topic_replication::SCENARIO.limits(&Engine::Own, std::time::Duration::ZERO),
+        ),
         version: VERSION,
         scenario: String::from("topic-replication"),
         seed: 7,
@@ -31,7 +33,7 @@ fn header() -> Header {
         repeat: String::from("chronik-dev scenario topic-replication --seed 7"),
         nodes: NODES.into(),
         settings: Vec::new(),
-        skipped: Scenario::TopicReplication.not_applicable(&Target::Fresh(3), 3),
+        skipped: catalog::topic_replication::SCENARIO.not_applicable(&Target::Fresh(3), 3),
         minimum: MinimumEvidence::load(),
     }
 }

@@ -10,7 +10,7 @@ use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::model::{LostRecords, NodeId};
+use crate::model::{Capability, LostRecords, NodeId};
 use crate::supervisor::{
     ClusterHandle, NodeAction, Selector, StuckGroup, accept_loss, set_data_aside, stuck_groups,
 };
@@ -63,7 +63,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             args.cluster.choose(printer)
         };
         let handle = cluster.connect().await?;
-        cluster.spec_of_own_engine("repair")?;
+        cluster.spec_with(Capability::Storage, "repair")?;
         if !args.without.is_empty() {
             give_up(printer, &handle, &args.without).await?;
         }

@@ -14,6 +14,7 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::counted;
 use crate::cli::output::render::hits::{self, SearchResponse};
 use crate::client::http;
+use crate::model::Capability;
 use crate::supervisor::escape;
 
 /// Timeout of the check whether a node answers.
@@ -125,7 +126,7 @@ async fn is_ready(metrics: SocketAddr) -> bool {
 
 /// The search port of each node, with its metrics port, which also serves the health check.
 fn search_ports(cluster: &Cluster) -> Result<Vec<(SocketAddr, SocketAddr)>, Failure> {
-    let spec = cluster.spec_of_own_engine("search")?;
+    let spec = cluster.spec_with(Capability::Search, "search")?;
     let local = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     let ports = spec.ports.0.iter();
     let ports: Vec<(SocketAddr, SocketAddr)> = ports

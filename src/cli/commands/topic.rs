@@ -151,7 +151,7 @@ async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
     };
     let doing = format!("create topic {:?}", args.name);
     let id = match admin.create_topic(topic.clone()).await {
-        Err(error) if !target.is_own_engine && lacks_defaults(&topic, &error) => {
+        Err(error) if !target.has_ready_topics && lacks_defaults(&topic, &error) => {
             admin
                 .create_topic(with_our_defaults(topic, &admin).await)
                 .await
@@ -159,7 +159,7 @@ async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
         created => created,
     };
     let id = id.map_err(|error| target.refused(&doing, &error))?;
-    if !target.is_own_engine {
+    if !target.has_ready_topics {
         bootstrap::wait_for_topic(&target.brokers, &args.name).await;
     }
     printer.say(format!("created topic {}", args.name));

@@ -6,7 +6,7 @@ use clap::builder::FalseyValueParser;
 
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
-use crate::model::{ClientListener, Engine, defaults};
+use crate::model::{Capability, ClientListener, Engine, defaults};
 
 /// The name of the host in the containers of Docker and Podman.
 pub const CONTAINER_HOST: &str = "host.docker.internal";
@@ -49,10 +49,12 @@ impl Timing {
     /// The value for `--set`. Another engine keeps its own timing, with a warning unless it is Kafka.
     pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
-        if !engine.is_own() && engine.name() != "kafka" {
+        if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {
             printer.warn(format!("--like has no effect on engine {}", engine.name()));
         }
-        engine.is_own().then_some(defaults::LIKE_KAFKA)
+        engine
+            .has(Capability::OwnSettings)
+            .then_some(defaults::LIKE_KAFKA)
     }
 }
 

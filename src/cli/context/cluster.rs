@@ -6,7 +6,7 @@ use crate::cli::output::advice::{advice, command};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::{Format, Printer};
-use crate::model::{ClusterSpec, NodeId};
+use crate::model::{Capability, ClusterSpec, NodeId};
 use crate::supervisor::{
     ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Selector, UserDirs,
     find, leader_for, list, locate,
@@ -100,10 +100,10 @@ impl Cluster {
         Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command("up -d"))
     }
 
-    /// The spec, for a command that works with our own node only.
-    pub fn spec_of_own_engine(&self, command: &str) -> Result<ClusterSpec, Failure> {
+    /// The spec. Fails if the engine lacks the capability that the command needs.
+    pub fn spec_with(&self, capability: Capability, command: &str) -> Result<ClusterSpec, Failure> {
         let spec = self.spec()?;
-        if spec.engine.is_own() {
+        if spec.engine.has(capability) {
             return Ok(spec);
         }
         let message = format!(

@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 
 use super::engine::EngineArgs;
 use crate::cli::output::outcome::Failure;
-use crate::model::{ClusterSpec, Engine, Settings, defaults};
+use crate::model::{Capability, ClusterSpec, Engine, Settings, defaults};
 use crate::ports::PlanPolicy;
 
 #[derive(Debug, Clone, clap::Args)]
@@ -46,7 +46,7 @@ impl ClusterOptions {
             .chain(implied);
         Settings::parse_for(engine, words).map_err(|error| {
             let failure = Failure::usage(format!("--set: {error}"));
-            if engine.is_own() {
+            if engine.has(Capability::OwnSettings) {
                 return failure.hint("for example: --set num.partitions=6");
             }
             failure

@@ -12,7 +12,7 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::similar;
 use crate::client::bootstrap::{self, BootstrapError};
 use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless};
-use crate::model::NodeId;
+use crate::model::{Capability, NodeId};
 use crate::supervisor::{find, register_profiles};
 
 /// After this time without a leader, a partition is reported as unavailable. An election takes less
@@ -38,8 +38,8 @@ pub struct Target {
     pub disk: PathBuf,
     /// Whether the target is a chronik-dev cluster without search.
     pub searchless: bool,
-    /// False with `--bootstrap`, too.
-    pub is_own_engine: bool,
+    /// See [`Capability::ReadyTopics`]. False with `--bootstrap`.
+    pub has_ready_topics: bool,
     /// `None` with `--bootstrap`.
     cluster: Option<Cluster>,
 }
@@ -65,7 +65,7 @@ impl TargetArgs {
             })?,
             disk: environment::temp_dir(),
             searchless: false,
-            is_own_engine: false,
+            has_ready_topics: false,
             cluster: None,
         })
     }
@@ -93,7 +93,7 @@ impl Target {
                 .filter(|data| data.is_dir())
                 .unwrap_or_else(environment::temp_dir),
             searchless: spec.ports.0.iter().all(|ports| ports.search.is_none()),
-            is_own_engine: spec.engine.is_own(),
+            has_ready_topics: spec.engine.has(Capability::ReadyTopics),
             cluster: Some(cluster),
         })
     }

@@ -10,6 +10,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
+use super::capability::Capability;
 use crate::model::defaults::{ENGINE_LIMIT, ENGINE_REQUEST_TIMEOUT, MAX_NODES, STOP_GRACE};
 use crate::model::template::{LineError, Template, parse_toml, time_limit};
 use crate::model::{Invariant, Service};
@@ -37,6 +38,8 @@ pub struct EngineFile {
     #[serde(deserialize_with = "not_empty")]
     pub command: Vec<Template>,
     pub memory: Option<String>,
+    #[serde(default)]
+    pub capabilities: Vec<Capability>,
     /// The most nodes that a cluster of this engine can have.
     pub max_nodes: Option<NonZeroU16>,
     /// The ports that the engine binds on all addresses, whatever its configuration says.

@@ -1,5 +1,6 @@
 //! The engine of a cluster: the program that its nodes run.
 
+mod capability;
 mod file;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::defaults::{NODES, PROGRESS_WITHIN, READY_TIMEOUT, STOP_GRACE};
 use super::template::LineError;
 
+pub use capability::Capability;
 pub use file::{EngineFile, HomeLookup, LeaderSource, PeerProtocol, ProgramLookup};
 
 /// The engine files inside the binary, by name.
@@ -74,6 +76,12 @@ impl Engine {
         }
     }
 
+    pub fn has(&self, capability: Capability) -> bool {
+        self.file()
+            .is_none_or(|file| file.capabilities.contains(&capability))
+    }
+
+    /// Whether the nodes run this program. To ask what they can do, use [`Self::has`].
     pub fn is_own(&self) -> bool {
         matches!(self, Self::Own)
     }

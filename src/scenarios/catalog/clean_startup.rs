@@ -7,12 +7,28 @@
 
 use super::PARTITIONS;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{ClientKind, MinimumEvidence};
+use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
-pub const RECORDS: u64 = 30;
+pub const SCENARIO: Scenario = Scenario {
+    is_extended: false,
+    clients: &[(ClientKind::Consumer, 0)],
+    measures_start: true,
+    evidence: |_, _| MinimumEvidence {
+        acks: RECORDS,
+        ..MinimumEvidence::load()
+    },
+    ..Scenario::new(
+        "clean-startup",
+        "start N nodes; every broker lists all and serves",
+        |run| Box::pin(execute(run)),
+    )
+};
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+const RECORDS: u64 = 30;
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.step("asking every broker");
     run.all_listed().await?;
     run.metadata_has_leader().await?;

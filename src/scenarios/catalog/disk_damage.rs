@@ -7,18 +7,31 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::load_orders;
-use crate::model::NodeId;
+use super::{SMALL_SEGMENTS, load_orders};
+use crate::model::{Capability, NodeId};
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::Phase;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
 use crate::scenarios::nemesis::FileClass;
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Kill, FaultKind::Stop, FaultKind::DiskDamage],
+    needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
+    settings: &[SMALL_SEGMENTS],
+    // Each damaged node is also stopped or killed.
+    evidence: |_, _| MinimumEvidence::faults(2 * FileClass::ALL.len() as u32),
+    ..Scenario::new(
+        "disk-damage",
+        "flip a bit and zero 4 KiB in each class of file, node by node",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Bytes of a value. It is large, so that the load seals a segment every few seconds.
 const SIZE: usize = 2048;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(SIZE);
     let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
     run.phase(Phase::During, true);

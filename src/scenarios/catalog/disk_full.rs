@@ -4,16 +4,28 @@
 //! has space again, it must catch up without a restart.
 
 use super::load_orders;
+use crate::model::Capability;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Phase, TopicPartition};
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::DiskFull],
+    needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
+    evidence: |_, _| MinimumEvidence::faults(1).with_leader_change(),
+    ..Scenario::new(
+        "disk-full",
+        "fill the leader's disk; the others serve, it catches up",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Size limit of the node's data directory, in bytes. The write-ahead log in it is already larger,
 /// so the limit acts at once.
 const QUOTA: u64 = 1 << 20;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
     run.step("filling the leader's disk");

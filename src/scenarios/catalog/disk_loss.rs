@@ -8,11 +8,22 @@
 use std::time::Duration;
 
 use super::load_orders;
-use crate::model::NodeId;
+use crate::model::{Capability, NodeId};
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultId, Phase, TopicPartition};
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultId, FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::{LoadProfile, LoadTopic};
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Kill, FaultKind::DiskLoss, FaultKind::Slow],
+    needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
+    evidence: |_, _| MinimumEvidence::faults(4).with_expectations(1),
+    ..Scenario::new(
+        "disk-loss",
+        "restart all, one without its data; kill the complete node",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Number of topics that are created and deleted first, so that the topic under load is created at
 /// a high index of the metadata log. By this index the node without data decides whether its empty
@@ -40,7 +51,7 @@ struct NodeRoles {
     behind: Vec<NodeId>,
 }
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(SIZE);
     run.create_older_topics(OLDER_TOPICS).await?;
     let orders = load_orders(run, LoadProfile::FullLoad).await?;

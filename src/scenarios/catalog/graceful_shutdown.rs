@@ -6,15 +6,31 @@
 use std::time::Duration;
 
 use super::load_orders;
-use crate::model::NodeId;
+use crate::model::{NodeId, defaults};
 use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{
-    FaultId, History, Micros, NodeChange, Phase, TopicPartition, millis,
+    FaultId, FaultKind, History, Micros, MinimumEvidence, NodeChange, Phase, TopicPartition, millis,
 };
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+pub const SCENARIO: Scenario = Scenario {
+    is_extended: false,
+    faults: &[FaultKind::Stop],
+    producer_gap: defaults::HANDOVER_OUTAGE,
+    evidence: |plan, _| {
+        MinimumEvidence::faults(1)
+            .with_leader_change()
+            .with_expectations(if plan.target.is_supervised() { 2 } else { 0 })
+    },
+    ..Scenario::new(
+        "graceful-shutdown",
+        "SIGTERM the leader under load; leadership moves first",
+        |run| Box::pin(execute(run)),
+    )
+};
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
     run.step("stopping the leader");

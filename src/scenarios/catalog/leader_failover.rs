@@ -5,12 +5,25 @@
 //! its restart.
 
 use super::load_orders;
+use crate::model::defaults;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Phase, TopicPartition};
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+pub const SCENARIO: Scenario = Scenario {
+    is_extended: false,
+    faults: &[FaultKind::Kill],
+    producer_gap: defaults::FAILOVER_OUTAGE,
+    evidence: |_, _| MinimumEvidence::faults(1).with_leader_change(),
+    ..Scenario::new(
+        "leader-failover",
+        "SIGKILL the partition leader under load",
+        |run| Box::pin(execute(run)),
+    )
+};
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
     run.step("killing the leader");

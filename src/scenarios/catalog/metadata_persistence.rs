@@ -8,12 +8,23 @@ use std::collections::BTreeMap;
 use super::PARTITIONS;
 use crate::client::admin::{Admin, ConfigEntry};
 use crate::scenarios::error::{ScenarioError, until};
-use crate::scenarios::history::{Event, Phase};
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{Event, FaultKind, MinimumEvidence, Phase};
+use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, committed_offsets};
 
+pub const SCENARIO: Scenario = Scenario {
+    is_extended: false,
+    faults: &[FaultKind::Stop, FaultKind::Kill],
+    evidence: |_, _| MinimumEvidence::faults(2).with_expectations(EXPECTATIONS),
+    ..Scenario::new(
+        "metadata-persistence",
+        "stop all, then kill all; topics and offsets survive",
+        |run| Box::pin(execute(run)),
+    )
+};
+
 /// Before each of the two restarts the load ends. After each, topics, configs and offsets are compared.
-pub const EXPECTATIONS: u32 = 2 * (1 + 3);
+const EXPECTATIONS: u32 = 2 * (1 + 3);
 const CONFIGS: [(&str, &str); 2] = [
     ("retention.ms", "86400000"),
     ("max.message.bytes", "700000"),
@@ -28,7 +39,7 @@ struct PersistedState {
     committed: BTreeMap<u32, Option<i64>>,
 }
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.topic("orders", PARTITIONS, &[]).await?;
     let invoices = run.topic("invoices", 1, &CONFIGS).await?;
     run.load(&orders, LoadProfile::FullLoad).await?;

@@ -4,12 +4,26 @@
 //! healing all logs must be equal. Records that the old leader never acked may disappear.
 
 use super::load_orders;
+use crate::model::defaults;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Phase, TopicPartition};
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+pub const SCENARIO: Scenario = Scenario {
+    is_extended: false,
+    faults: &[FaultKind::Cut],
+    needs: &[Need::ReplicasOnAllNodes],
+    producer_gap: defaults::ISOLATION_OUTAGE,
+    evidence: |_, _| MinimumEvidence::faults(1).with_leader_change(),
+    ..Scenario::new(
+        "network-partition",
+        "isolate the leader with a minority, then heal",
+        |run| Box::pin(execute(run)),
+    )
+};
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
     // With `--bootstrap` the cluster may be Apache Kafka, whose replaced leaders return stale offsets.
     if run.plan.target.is_supervised() {

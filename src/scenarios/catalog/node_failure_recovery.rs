@@ -4,15 +4,28 @@
 //! must catch up until the logs are equal. The killed node leads no partition, so that no leader
 //! changes.
 
+use crate::model::defaults;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Phase, TopicPartition};
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    is_extended: false,
+    faults: &[FaultKind::Kill],
+    producer_gap: defaults::FOLLOWER_OUTAGE,
+    evidence: |_, _| MinimumEvidence::faults(1),
+    ..Scenario::new(
+        "node-failure-recovery",
+        "SIGKILL a follower under load, restart it, catch up",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Less than the number of nodes, so that at least one node leads no partition.
 const PARTITIONS: u32 = 2;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.topic("orders", PARTITIONS, &[]).await?;
     let mut leaders = Vec::new();
     for partition in orders.all() {

@@ -6,15 +6,27 @@
 use std::time::Duration;
 
 use super::PARTITIONS;
+use crate::model::defaults;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Phase, TopicPartition};
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Pause],
+    producer_gap: defaults::PAUSE_OUTAGE,
+    evidence: |_, _| MinimumEvidence::faults(1).with_leader_change(),
+    ..Scenario::new(
+        "pause-leader",
+        "SIGSTOP the leader, resume it; it sends no stale ack",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Duration of the pause: longer than the timeouts of the failure detector and of most clients.
 const ASLEEP: Duration = Duration::from_secs(10);
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.topic("orders", PARTITIONS, &[]).await?;
     run.load(&orders, LoadProfile::FullLoad).await?;
     run.load(&orders, LoadProfile::LongTimeout).await?;

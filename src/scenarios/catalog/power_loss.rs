@@ -8,15 +8,28 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::load_orders;
+use crate::model::Capability;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::Phase;
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
+use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
-/// Number of simulated power losses, each at another moment of the load.
-pub const CUTS: u32 = 3;
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Stop, FaultKind::Kill, FaultKind::PowerLoss],
+    needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
+    // One stop at the beginning, then a kill and a power loss for each cut.
+    evidence: |_, _| MinimumEvidence::faults(1 + 2 * CUTS),
+    ..Scenario::new(
+        "power-loss",
+        "kill all and drop unsynced writes; no acked record is lost",
+        |run| Box::pin(execute(run)),
+    )
+};
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+/// Number of simulated power losses, each at another moment of the load.
+const CUTS: u32 = 3;
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let nodes = run.nodes();
     run.step("restarting all nodes, to record what they sync");
     let stop = run.nemesis()?.stop(&nodes).await?;

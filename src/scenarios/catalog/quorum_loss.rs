@@ -8,9 +8,22 @@ use super::load_orders;
 use crate::client::{ErrorCode, admin};
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until_now};
-use crate::scenarios::history::{History, Micros, Phase, ProduceOutcome, TopicPartition};
-use crate::scenarios::runner::{IN_FLIGHT, ScenarioRun};
+use crate::scenarios::history::{
+    FaultKind, History, Micros, MinimumEvidence, Phase, ProduceOutcome, TopicPartition,
+};
+use crate::scenarios::runner::{IN_FLIGHT, Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Kill],
+    needs: &[Need::AcksAll],
+    evidence: |_, _| MinimumEvidence::faults(1).with_expectations(1),
+    ..Scenario::new(
+        "quorum-loss",
+        "kill the majority; writes are rejected; restart it",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Number of rejected writes that the scenario waits for, as evidence.
 const REFUSALS: usize = 50;
@@ -18,7 +31,7 @@ const REFUSALS: usize = 50;
 /// remaining nodes count, whether they lead the partition or not.
 const ANSWERS: usize = 10;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
     run.step("killing the majority");

@@ -8,11 +8,22 @@ use kafka_protocol::ResponseError;
 
 use super::PARTITIONS;
 use crate::client::ErrorCode;
-use crate::model::NodeId;
+use crate::model::{Capability, NodeId};
 use crate::scenarios::error::{ScenarioError, until};
-use crate::scenarios::history::Phase;
-use crate::scenarios::runner::{Placement, ScenarioRun};
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
+use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Kill, FaultKind::Slow],
+    needs: &[Need::NewCluster, Need::Engine(Capability::RaftGroups)],
+    evidence: |_, _| MinimumEvidence::faults(3).with_leader_change(),
+    ..Scenario::new(
+        "reassignment",
+        "move replicas away and back, with a kill and a cancellation",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Delay on the links from the only complete replica, so that no copy ends before it is killed.
 const SLOW_BY: Duration = Duration::from_millis(200);
@@ -21,7 +32,7 @@ const DOWN_FOR: Duration = Duration::from_secs(1);
 /// How often the scenario tries to meet the last step of a move, which lasts a tenth of a second.
 const CANCELLATIONS: usize = 5;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.movable_topic("orders", PARTITIONS).await?;
     run.load(&orders, LoadProfile::ReducedLoad).await?;
     run.before().await?;

@@ -3,11 +3,27 @@
 //! Each replica must keep at least `retention.bytes`. If a replica keeps less, the missing records
 //! count as lost.
 
-use super::PARTITIONS;
+use super::{PARTITIONS, SMALL_SEGMENTS};
+use crate::model::Capability;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Phase, TopicPartition};
-use crate::scenarios::runner::{RunPlan, ScenarioRun};
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::runner::{Need, RunPlan, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Kill],
+    needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
+    settings: &[SMALL_SEGMENTS, ("log.retention.check.interval.ms", "5000")],
+    evidence: |plan, _| MinimumEvidence {
+        keeps: Some(keeps(plan)),
+        ..MinimumEvidence::faults(KILLS)
+    },
+    ..Scenario::new(
+        "retention",
+        "old segments expire while a follower restarts; no others do",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// `retention.bytes` of the topic: four segments. This keeps each record for some seconds, so that
 /// readers at the log end get it before it expires.
@@ -19,14 +35,14 @@ const LEAST_SIZE: usize = 4096;
 const OVERHEAD: u64 = 128;
 /// How often a follower is killed and started again. The second kill usually hits the same node,
 /// which then starts with the files from its first recovery.
-pub const KILLS: u32 = 2;
+const KILLS: u32 = 2;
 
 /// The number of records that each replica must keep at least.
-pub fn keeps(plan: &RunPlan) -> u64 {
+fn keeps(plan: &RunPlan) -> u64 {
     KEPT_BYTES / (plan.size.max(LEAST_SIZE) as u64 + OVERHEAD)
 }
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(LEAST_SIZE);
     let limit = KEPT_BYTES.to_string();
     let configs = [("retention.bytes", limit.as_str())];

@@ -3,12 +3,24 @@
 //! No producer may give up on a record, and each outage must stay within the limit.
 
 use super::load_orders;
+use crate::model::defaults;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::Phase;
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
+use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Stop],
+    producer_gap: defaults::HANDOVER_OUTAGE,
+    evidence: |_, nodes| MinimumEvidence::faults(nodes as u32).with_leader_change(),
+    ..Scenario::new(
+        "rolling-restart",
+        "restart each node in turn, under load",
+        |run| Box::pin(execute(run)),
+    )
+};
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
     run.phase(Phase::During, true);

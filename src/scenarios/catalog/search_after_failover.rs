@@ -7,15 +7,27 @@
 use std::time::Duration;
 
 use super::PARTITIONS;
+use crate::model::Capability;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Phase, TopicPartition};
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::{LoadProfile, LoadTopic};
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Cut, FaultKind::Kill],
+    needs: &[Need::ReplicasOnAllNodes, Need::Engine(Capability::Search)],
+    evidence: |_, _| MinimumEvidence::faults(2).with_leader_change(),
+    ..Scenario::new(
+        "search-after-failover",
+        "kill and isolate leaders; search matches the log",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Longest time from the last ack until every node finds all records.
 const DRAINED_WITHIN: Duration = Duration::from_secs(15);
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let searchable = [("searchable.enabled", "true")];
     let logs = run.topic("logs", PARTITIONS, &searchable).await?;
     run.search_along(&logs)?;

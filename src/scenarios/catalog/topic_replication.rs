@@ -6,10 +6,25 @@
 
 use super::PARTITIONS;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{ClientKind, LEAST_ACKS, MinimumEvidence};
+use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+pub const SCENARIO: Scenario = Scenario {
+    is_extended: false,
+    clients: &[(ClientKind::Consumer, 0)],
+    evidence: |plan, _| MinimumEvidence {
+        acks: plan.messages.min(LEAST_ACKS),
+        ..MinimumEvidence::load()
+    },
+    ..Scenario::new(
+        "topic-replication",
+        "write records; every replica gets the same log",
+        |run| Box::pin(execute(run)),
+    )
+};
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let wanted = run.plan.messages;
     let orders = run.topic("orders", PARTITIONS, &[]).await?;
     let before = run.context.recorder.acked();

@@ -4,17 +4,39 @@
 //! are small, and one transaction stays open from before a seal until the first node has restarted,
 //! so that the node continues from a state that was stored in the middle of a transaction.
 
-use super::PARTITIONS;
+use super::{PARTITIONS, SMALL_SEGMENTS};
+use crate::scenarios::Invariant;
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::Phase;
-use crate::scenarios::runner::ScenarioRun;
+use crate::scenarios::history::{ClientKind, FaultKind, MinimumEvidence, Phase};
+use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Kill],
+    needs: &[Need::NewCluster, Need::AcksAll],
+    settings: &[SMALL_SEGMENTS],
+    clients: &[
+        (ClientKind::GroupReads, 0),
+        (ClientKind::GroupCommits, 0),
+        (ClientKind::ReadCommitted, 1),
+    ],
+    skips: &[(
+        Invariant::OneOwnerPerGeneration,
+        "the clients of this scenario choose their partitions themselves",
+    )],
+    evidence: |_, nodes| MinimumEvidence::faults(nodes as u32).with_leader_change(),
+    ..Scenario::new(
+        "transactions",
+        "kill each node; every record is processed exactly once",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Bytes of a value that a transaction writes. It is large, so that the load seals a segment every few
 /// seconds.
 const SIZE: usize = 2048;
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.topic("orders", PARTITIONS, &[]).await?;
     let invoices = run.topic("invoices", PARTITIONS, &[]).await?;
     run.load(&orders, LoadProfile::ReducedIdempotent).await?;

@@ -128,6 +128,14 @@ impl MinimumEvidence {
     }
 
     #[must_use]
+    pub fn with_expectations(self, expectations: u32) -> Self {
+        Self {
+            expectations,
+            ..self
+        }
+    }
+
+    #[must_use]
     pub fn with_leader_change(self) -> Self {
         Self {
             leader_change: true,

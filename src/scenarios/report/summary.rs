@@ -6,9 +6,10 @@
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
 use super::text::{distribution, one_line, seconds, several, title, value};
 use crate::model::Invariant;
-use crate::scenarios::catalog::Scenario;
+use crate::scenarios::catalog;
 use crate::scenarios::checker::Conclusion;
 use crate::scenarios::metrics::{Metric, Unit};
+use crate::scenarios::runner::Scenario;
 
 /// The meaning of a span, from which `cli` chooses a colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -262,8 +263,8 @@ fn own_results(scenario: &ScenarioReport) -> Vec<Option<String>> {
     let recovered = || after(Metric::Recovered, "messages recovered");
     let rejoined = || before("rejoin in", Metric::Rejoin);
     let handover = || before("handover gap", Metric::HandoverGap);
-    match scenario.name.parse() {
-        Ok(Scenario::CleanStartup) => vec![
+    match catalog::find(&scenario.name) {
+        Ok(found) if found == catalog::clean_startup::SCENARIO => vec![
             after(Metric::Formation, "formation"),
             Some(format!(
                 "{}/{} nodes healthy",
@@ -271,21 +272,23 @@ fn own_results(scenario: &ScenarioReport) -> Vec<Option<String>> {
                 run.header.nodes.len()
             )),
         ],
-        Ok(Scenario::NodeFailureRecovery) => vec![before("Node rejoined in", Metric::Rejoin)],
-        Ok(Scenario::LeaderFailover) => {
+        Ok(found) if found == catalog::node_failure_recovery::SCENARIO => {
+            vec![before("Node rejoined in", Metric::Rejoin)]
+        }
+        Ok(found) if found == catalog::leader_failover::SCENARIO => {
             vec![
                 before("Failover in", Metric::Failover),
                 recovered(),
                 rejoined(),
             ]
         }
-        Ok(Scenario::GracefulShutdown) => vec![
+        Ok(found) if found == catalog::graceful_shutdown::SCENARIO => vec![
             before("Shutdown in", Metric::Shutdown),
             run.remaining
                 .map(|nodes| format!("{nodes} nodes remain healthy")),
             handover(),
         ],
-        Ok(Scenario::MetadataPersistence) => {
+        Ok(found) if found == catalog::metadata_persistence::SCENARIO => {
             let topics = run.metrics.value(Metric::Topics);
             vec![
                 topics.map(|topics| several(topics as usize, "topic")),
@@ -336,13 +339,13 @@ fn figure(scenario: &ScenarioReport, metric: Metric) -> Option<String> {
 /// other scenarios measured.
 fn home(metric: Metric) -> Option<Scenario> {
     Some(match metric {
-        Metric::Formation => Scenario::CleanStartup,
-        Metric::Election | Metric::Failover => Scenario::LeaderFailover,
-        Metric::Rejoin => Scenario::NodeFailureRecovery,
-        Metric::Shutdown | Metric::HandoverGap => Scenario::GracefulShutdown,
-        Metric::Replicated | Metric::Consumed => Scenario::TopicReplication,
-        Metric::Recovered | Metric::Topics => Scenario::MetadataPersistence,
-        Metric::Overlapped => Scenario::Chaos,
+        Metric::Formation => catalog::clean_startup::SCENARIO,
+        Metric::Election | Metric::Failover => catalog::leader_failover::SCENARIO,
+        Metric::Rejoin => catalog::node_failure_recovery::SCENARIO,
+        Metric::Shutdown | Metric::HandoverGap => catalog::graceful_shutdown::SCENARIO,
+        Metric::Replicated | Metric::Consumed => catalog::topic_replication::SCENARIO,
+        Metric::Recovered | Metric::Topics => catalog::metadata_persistence::SCENARIO,
+        Metric::Overlapped => catalog::chaos::SCENARIO,
         Metric::LongestGap => return None,
     })
 }
@@ -360,7 +363,7 @@ fn line(metric: Metric, says: &str) -> Line {
 
 /// The value of the metric's own scenario. Without that, the largest value and where it is from.
 fn one(report: &Report, metric: Metric) -> Option<Line> {
-    let home = home(metric).map(Scenario::name);
+    let home = home(metric).map(|scenario| scenario.name);
     if let Some(scenario) = report.scenarios.iter().find(|one| Some(&*one.name) == home) {
         let Some(says) = says(scenario, metric) else {
             return Some(line(metric, "").and(SpanStyle::Doubt, "not measured"));

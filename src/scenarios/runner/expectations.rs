@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::{try_join, try_join_all};
 
 use super::scenario_run::ScenarioRun;
+use crate::model::Capability;
 use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
 use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{
@@ -66,7 +67,7 @@ impl ScenarioRun {
             // Apache Kafka acks an idempotent retry of a batch that it had committed before.
             let is_old = |retry: &ProduceAttempt| {
                 let mut all = history.attempts.iter();
-                !self.plan.engine.is_own()
+                !self.plan.engine.has(Capability::NoAckWithoutMajority)
                     && retry.identity.is_some()
                     && all.any(|it| it.values == retry.values && !late(it.sent))
             };

@@ -19,6 +19,7 @@ mod expectations;
 mod final_checks;
 mod load;
 mod moves;
+mod scenario;
 mod scenario_run;
 mod target;
 mod topics;
@@ -28,7 +29,6 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::catalog::Scenario;
 use super::checker::{Conclusion, check_history};
 use super::error::ScenarioError;
 use super::history::{
@@ -42,7 +42,7 @@ use super::workload::{
     check_responses,
 };
 use crate::client::producer::Acks;
-use crate::model::{Engine, Invariant, NodeId, Settings, defaults};
+use crate::model::{Capability, Engine, Invariant, NodeId, Settings, defaults};
 use crate::platform;
 use crate::ports::PlanPolicy;
 use crate::supervisor::{ControlError, ControlErrorCode, NodeAction, Selector, UserDirs};
@@ -51,6 +51,7 @@ use target::TargetCluster;
 
 pub use expectations::IN_FLIGHT;
 pub use moves::{Mover, Placement};
+pub use scenario::{Need, Scenario};
 pub use scenario_run::ScenarioRun;
 pub use target::Target;
 
@@ -205,7 +206,7 @@ pub async fn run(
         None => return conclude(&recorder, began, EndReason::Interrupted),
     };
     let context = context(plan, &recorder, &cluster)?;
-    let prefix = format!("{}-{:08x}", scenario.name(), rand::random::<u32>());
+    let prefix = format!("{}-{:08x}", scenario.name, rand::random::<u32>());
     let mut run = ScenarioRun::new(plan, prefix, context, cluster);
     let ended = tokio::select! {
         biased;
@@ -217,12 +218,12 @@ pub async fn run(
 
 /// Runs the phases. If the scenario cannot go on, the nodes' metadata is still recorded.
 async fn run_phases(scenario: Scenario, run: &mut ScenarioRun) -> Result<EndReason, ScenarioError> {
-    let own = matches!(run.plan.target, Target::Fresh(_)) && scenario != Scenario::CleanStartup;
+    let own = matches!(run.plan.target, Target::Fresh(_)) && !scenario.measures_start;
     let phases = async {
         if own {
             run.wait_until_usable().await?;
         }
-        scenario.run(run).await?;
+        (scenario.phases)(run).await?;
         run.read_metadata().await
     };
     let Err(error) = phases.await else {
@@ -315,13 +316,9 @@ async fn keep_files(
 /// Adds the settings that the scenario needs, except those that the user has set.
 fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
     let mut plan = plan.clone();
-    // With three replicas, a minority of five nodes may have the majority of a group's partition.
-    let isolates_minority = matches!(
-        scenario,
-        Scenario::NetworkPartition | Scenario::SearchAfterFailover
-    );
+    let uses_all_nodes = scenario.needs.contains(&Need::ReplicasOnAllNodes);
     let replicas = match plan.target {
-        Target::Fresh(nodes @ 5..) if isolates_minority && plan.engine.is_own() => {
+        Target::Fresh(nodes @ 5..) if uses_all_nodes && plan.engine.has(Capability::RaftGroups) => {
             Some(nodes.to_string())
         }
         _ => None,
@@ -334,7 +331,7 @@ fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
     let replicas = keys
         .into_iter()
         .filter_map(|key| Some((key, replicas.as_deref()?)));
-    for (key, value) in scenario.settings().iter().copied().chain(replicas) {
+    for (key, value) in scenario.settings.iter().copied().chain(replicas) {
         if plan.settings.iter().all(|(known, _)| known != key) {
             let set = plan.settings.set(key, value);
             set.expect("a scenario's own settings are valid");
@@ -346,7 +343,7 @@ fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
 /// Number of records that fill [`SEALED`] segments; 0 unless the user chose small segments.
 fn sealing(plan: &RunPlan, scenario: Scenario) -> u64 {
     let segment = plan.settings.segment_bytes();
-    if scenario == Scenario::CleanStartup || segment >= defaults::SEGMENT_BYTES {
+    if scenario.measures_start || segment >= defaults::SEGMENT_BYTES {
         return 0;
     }
     (SEALED * segment).div_ceil(plan.size as u64)
@@ -376,7 +373,7 @@ async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioE
     let set = set.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let header = Header {
         version: VERSION,
-        scenario: scenario.name().to_owned(),
+        scenario: scenario.name.to_owned(),
         seed: plan.seed,
         // Only 53 bits, because JavaScript cannot represent larger integers exactly.
         run: rand::random::<u64>() >> 11,
@@ -394,7 +391,7 @@ async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioE
     };
     let sink: HistorySink = match &plan.keep {
         Some(ArtifactTarget { directory, number }) => {
-            let file = report::create_history(directory, scenario.name(), *number);
+            let file = report::create_history(directory, scenario.name, *number);
             Box::new(file.map_err(RecordingError::Write)?)
         }
         None => Box::new(std::io::sink()),

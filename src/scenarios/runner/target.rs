@@ -13,7 +13,7 @@ use crate::client::admin::Admin;
 use crate::client::bootstrap;
 use crate::client::profiles::BrokerProfile;
 use crate::model::defaults::ADAPTED_ROUND_TRIPS;
-use crate::model::{ClusterSpec, NodeId};
+use crate::model::{Capability, ClusterSpec, NodeId};
 use crate::scenarios::FaultCommands;
 use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{Event, Milestone, NodeChange, NodeEvent};
@@ -198,9 +198,11 @@ impl TargetCluster {
         let kafka = spec
             .node_ids()
             .map(|node| (node, local(spec.advertised_port(node))));
-        let own = || plans().filter(|_| spec.engine.is_own());
-        let metrics = own().filter_map(|(node, ports)| Some((node, local(ports.metrics?))));
-        let search = own().filter_map(|(node, ports)| Some((node, local(ports.search?))));
+        let with = |capability| plans().filter(move |_| spec.engine.has(capability));
+        let metrics = with(Capability::Metrics)
+            .filter_map(|(node, ports)| Some((node, local(ports.metrics?))));
+        let search =
+            with(Capability::Search).filter_map(|(node, ports)| Some((node, local(ports.search?))));
         Ok(Self {
             brokers: brokers(kafka),
             metrics: metrics.collect(),

@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::node_entry::ProcessFault;
 use super::{Event, Supervisor};
-use crate::model::{ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
+use crate::model::{Capability, ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
 use crate::ports::BindError;
 use crate::supervisor::api::{
     ClusterEvent, ControlError, ControlErrorCode, NodeAction, NodeState, Problem, ProcessExit,
@@ -72,7 +72,7 @@ impl Supervisor {
     pub fn start(&mut self, node: NodeId) -> Result<(), SpawnError> {
         // Until the new process fails to bind the port, the other one would pass for it.
         let port = self.spec.ports.of(node).kafka;
-        if !self.spec.engine.is_own() && probe::is_listening(port) {
+        if !self.spec.engine.has(Capability::ReservedPorts) && probe::is_listening(port) {
             return Err(SpawnError::PortTaken { node, port });
         }
         self.write_spec(node)?;

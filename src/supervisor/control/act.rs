@@ -8,7 +8,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::election::{ElectionGroup, ElectionMeasurement};
-use crate::model::{NodeId, show_duration};
+use crate::model::{Capability, NodeId, show_duration};
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
     ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode,
@@ -50,7 +50,7 @@ pub async fn act(
     let work = async {
         apply(context, request, &nodes).await?;
         let took = began.elapsed();
-        if request.action == NodeAction::Pause && !context.engine.is_own() {
+        if request.action == NodeAction::Pause && !context.engine.has(Capability::SingleProcess) {
             verify_brokers_paused(context, &nodes).await?;
         }
         Ok::<_, ControlError>(took)
@@ -164,7 +164,7 @@ async fn apply_one(
         _ if action.ends_process() => {
             let within = context.engine.stop_grace() + REAPED_WITHIN;
             wait(context, nodes, (within, "to exit"), exited).await?;
-            if context.engine.is_own() {
+            if context.engine.has(Capability::SingleProcess) {
                 return Ok(());
             }
             let ports = || {

@@ -15,7 +15,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
-use crate::model::{ClusterSpec, Engine, NodeId};
+use crate::model::{Capability, ClusterSpec, Engine, NodeId};
 use crate::supervisor::api::{
     ActionRequest, ActionResult, ClusterEvent, ClusterName, ClusterStatus, Command, ControlError,
     ControlErrorCode, NodeAction, NodeView, Problem, Request, Response, Selector,
@@ -313,7 +313,7 @@ impl ClusterHandle {
         ended.map(drop).map_err(|_elapsed| {
             locked(&self.name, self.dir.path(), "its supervisor does not exit")
         })?;
-        match spec.filter(|spec| !spec.engine.is_own()) {
+        match spec.filter(|spec| !spec.engine.has(Capability::SingleProcess)) {
             Some(spec) => {
                 wait_until_ports_close(&spec.name, || {
                     spec.node_ids()

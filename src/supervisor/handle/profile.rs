@@ -6,7 +6,7 @@ use futures::FutureExt;
 
 use super::cluster_handle::ClusterHandle;
 use crate::client::profiles::{BrokerProfile, IdentityCheck};
-use crate::model::{ClusterSpec, NodeId};
+use crate::model::{Capability, ClusterSpec, NodeId};
 use crate::supervisor::probe::loopback;
 
 /// Registers the version limits of the cluster's engine. With a `supervisor`, each later connection
@@ -27,11 +27,11 @@ pub fn register_profiles(spec: &ClusterSpec, supervisor: Option<&ClusterHandle>)
 /// Another engine may report no cluster id, or one of its own. Then the supervisor confirms that the
 /// node's process runs: it would have exited without its port.
 fn identity(spec: &ClusterSpec, supervisor: ClusterHandle, node: NodeId) -> IdentityCheck {
-    let (id, is_own) = (spec.id, spec.engine.is_own());
+    let (id, reports_id) = (spec.id, spec.engine.has(Capability::ClusterId));
     Arc::new(move |reported| {
         let supervisor = supervisor.clone();
         let is_expected = async move {
-            if is_own {
+            if reports_id {
                 return reported == Some(id.to_string());
             }
             let status = supervisor.nodes().await;

@@ -16,7 +16,8 @@ use crate::model::defaults::{
     ORPHAN_RETRY_PAUSE, PORT_BASE, WAL_BYTES,
 };
 use crate::model::{
-    ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service, Settings,
+    Capability, ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service,
+    Settings,
 };
 use crate::ports::{
     self, AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, SearchPortUse,
@@ -182,7 +183,7 @@ async fn prepare_spec(
     if let Some(engine) = &request.engine {
         spec.engine = engine.clone();
     }
-    if !spec.engine.is_own() {
+    if !spec.engine.has(Capability::ReservedPorts) {
         let doing = "release the ports to the engine";
         lease
             .allow_reuse()

@@ -26,7 +26,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::model::{ClusterSpec, NodeId, SealError, seal, unseal};
+use crate::model::{Capability, ClusterSpec, NodeId, SealError, seal, unseal};
 use crate::platform::{DiskSpace, disk_space};
 
 pub use catalog::{ClusterEntry, abandoned, find, list, register, sweep};
@@ -140,7 +140,7 @@ impl ClusterDir {
         let is_empty = spec
             .node_ids()
             .all(|node| has_no_files(&self.node_data(node)));
-        let is_lost = self.formed() && spec.engine.is_own() && is_empty;
+        let is_lost = self.formed() && spec.engine.has(Capability::Storage) && is_empty;
         let path = self.path.display();
         is_lost.then(|| {
             format!("the data of all nodes in {path} is lost, so the cluster starts empty")

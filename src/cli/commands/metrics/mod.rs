@@ -21,7 +21,7 @@ use crate::cli::context::duration::millis;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::model::{NodeId, NodePorts, parse_duration, show_duration};
+use crate::model::{Capability, NodeId, NodePorts, parse_duration, show_duration};
 use crate::supervisor::Selector;
 
 #[cfg(test)]
@@ -82,7 +82,7 @@ fn parse_over(text: &str) -> Result<Duration, String> {
 
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
-    let spec = cluster.spec_of_own_engine("metrics")?;
+    let spec = cluster.spec_with(Capability::Metrics, "metrics")?;
     block_on(async {
         if args.export.is_none() {
             // If the cluster is stopped, `connect` returns a better error than "no node answers".

@@ -12,9 +12,9 @@ use crate::cli::output::outcome::Failure;
 use crate::cli::output::render::similar;
 use crate::client::producer::Acks;
 use crate::model::{Engine, defaults, show_duration};
-use crate::scenarios::catalog::Scenario;
+use crate::scenarios::catalog;
 use crate::scenarios::report::SkippedScenario;
-use crate::scenarios::runner::RunPlan;
+use crate::scenarios::runner::{RunPlan, Scenario};
 use crate::supervisor::ClusterName;
 
 /// Value size in bytes for runs with small segments.
@@ -121,7 +121,7 @@ pub struct Args {
 
 fn unknown(name: &str, error: &impl ToString) -> Failure {
     let failure = Failure::usage(error.to_string());
-    let names = Scenario::ALL.into_iter().map(Scenario::name);
+    let names = catalog::ALL.iter().map(|scenario| scenario.name);
     let suggestion = similar(name, names.chain(["all"]));
     let suggestion = suggestion.map(|name| format!("did you mean {name}?"));
     suggestion.into_iter().fold(failure, Failure::hint)
@@ -138,20 +138,20 @@ fn check_file(file: &Path) -> std::io::Result<()> {
 }
 
 impl Args {
-    /// The selected scenarios, each once. `all` adds them in the order of [`Scenario::ALL`].
+    /// The selected scenarios, each once. `all` adds them in the order of [`catalog::ALL`].
     pub fn chosen(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
         let mut chosen = Vec::new();
         for name in &self.names {
             match name.as_str() {
                 "all" => chosen.extend(self.all().filter(|one| one.obstacle(plan).is_none())),
                 name => {
-                    let found = name.parse::<Scenario>();
+                    let found = catalog::find(name);
                     chosen.push(found.map_err(|error| unknown(name, &error))?);
                 }
             }
         }
         let mut seen = std::collections::BTreeSet::new();
-        chosen.retain(|scenario| seen.insert(*scenario));
+        chosen.retain(|scenario| seen.insert(scenario.name));
         Ok(chosen)
     }
 
@@ -161,7 +161,7 @@ impl Args {
             return Vec::new();
         }
         let skipped = self.all().filter_map(|scenario| {
-            let name = scenario.name();
+            let name = scenario.name;
             scenario
                 .obstacle(plan)
                 .map(|why| SkippedScenario { name, why })
@@ -170,20 +170,16 @@ impl Args {
     }
 
     fn all(&self) -> impl Iterator<Item = Scenario> {
-        let most = if self.extended {
-            Scenario::ALL.len()
-        } else {
-            Scenario::USUAL
-        };
-        Scenario::ALL.into_iter().take(most)
+        let all = catalog::ALL.iter().copied();
+        all.filter(|scenario| self.extended || !scenario.is_extended)
     }
 
     /// The duration of the scenario `chaos`. `--for` is an error if another scenario is selected.
     pub fn lasting(&self, chosen: &[Scenario]) -> Result<Duration, Failure> {
-        let other = chosen.iter().find(|one| **one != Scenario::Chaos);
+        let other = chosen.iter().find(|one| **one != catalog::chaos::SCENARIO);
         match (self.lasting, other) {
             (Some(_), Some(other)) => {
-                let why = format!("--for applies only to chaos, not to {}", other.name());
+                let why = format!("--for applies only to chaos, not to {}", other.name);
                 Err(Failure::usage(why))
             }
             (lasting, _) => Ok(lasting.unwrap_or(defaults::CHAOS_LASTS)),
@@ -207,12 +203,12 @@ impl Args {
             .is_some_and(|name| name != Engine::OWN_NAME);
         let own = self.cluster.is_none() && self.bootstrap.is_none() && !is_external;
         let all = self.extended && self.names.iter().any(|name| name == "all");
-        let sizes: &[SizeChoice] = match scenario as usize {
-            _ if chosen || !own || !all || scenario == Scenario::CleanStartup => {
-                &[SizeChoice::Asked]
-            }
-            ..Scenario::USUAL => &[SizeChoice::Asked, SizeChoice::Small],
-            _ => &[SizeChoice::Small],
+        let sizes: &[SizeChoice] = if chosen || !own || !all || scenario.measures_start {
+            &[SizeChoice::Asked]
+        } else if scenario.is_extended {
+            &[SizeChoice::Small]
+        } else {
+            &[SizeChoice::Asked, SizeChoice::Small]
         };
         sizes.repeat(self.runs as usize)
     }
@@ -238,7 +234,7 @@ impl Args {
 
     /// The command that repeats one run.
     pub fn repeat(&self, scenario: Scenario, seed: u64, sizes: SizeChoice) -> String {
-        let mut words = format!("chronik-dev scenario {} --seed {seed}", scenario.name());
+        let mut words = format!("chronik-dev scenario {} --seed {seed}", scenario.name);
         let mut add = |flag: &str, value: &dyn std::fmt::Display| {
             words.extend([" ", flag, " ", &value.to_string()]);
         };
@@ -310,13 +306,16 @@ mod tests {
         let sizes = |words: &str, scenario| args(words).sizes(scenario);
         let (asked, small) = (SizeChoice::Asked, SizeChoice::Small);
         let all = "all --extended";
-        assert_eq!(sizes(all, Scenario::CleanStartup), [asked]);
-        assert_eq!(sizes(all, Scenario::LeaderFailover), [asked, small]);
-        assert_eq!(sizes(all, Scenario::QuorumLoss), [small]);
-        assert_eq!(sizes("all", Scenario::LeaderFailover), [asked]);
+        assert_eq!(sizes(all, catalog::clean_startup::SCENARIO), [asked]);
+        assert_eq!(
+            sizes(all, catalog::leader_failover::SCENARIO),
+            [asked, small]
+        );
+        assert_eq!(sizes(all, catalog::quorum_loss::SCENARIO), [small]);
+        assert_eq!(sizes("all", catalog::leader_failover::SCENARIO), [asked]);
         let own = "all --extended --size 100";
-        assert_eq!(sizes(own, Scenario::QuorumLoss), [asked]);
-        let repeat = args(all).repeat(Scenario::QuorumLoss, 7, small);
+        assert_eq!(sizes(own, catalog::quorum_loss::SCENARIO), [asked]);
+        let repeat = args(all).repeat(catalog::quorum_loss::SCENARIO, 7, small);
         let again = args(repeat.strip_prefix("chronik-dev scenario ").unwrap());
         assert_eq!(again.size, SMALL_SIZE);
         assert_eq!(again.options.set, [format!("{SEGMENTS}={SMALL_SEGMENTS}")]);

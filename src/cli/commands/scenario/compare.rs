@@ -16,10 +16,10 @@ use crate::cli::output::render::Table;
 use crate::cli::output::render::tables::or_dash;
 use crate::model::{Engine, defaults};
 use crate::platform::ProcessInfo;
-use crate::scenarios::catalog::Scenario;
+use crate::scenarios::catalog;
 use crate::scenarios::metrics::Metric;
 use crate::scenarios::report::{Report, ScenarioReport};
-use crate::scenarios::runner::{RunPlan, Target};
+use crate::scenarios::runner::{RunPlan, Scenario, Target};
 use crate::supervisor::{ClusterName, LaunchRequest, TerminationSignals, sweep};
 
 const TIMES: [(&str, Metric); 4] = [
@@ -45,7 +45,7 @@ Example:
 )]
 pub struct Args {
     /// Name of the scenario
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = catalog::find)]
     scenario: Scenario,
     /// Engines to compare: chronik, kafka, chronik-server, or engine files
     #[arg(
@@ -91,7 +91,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         Ok(results)
     })?;
     let engines: Value = results.iter().map(EngineResult::json).collect();
-    let data = json!({ "scenario": args.scenario.name(), "engines": engines });
+    let data = json!({ "scenario": args.scenario.name, "engines": engines });
     let outcome = Outcome::new(data).with_text(table(args.scenario, &results));
     let worst = results
         .iter()
@@ -112,16 +112,16 @@ async fn measure(
     signals: &mut TerminationSignals,
 ) -> Result<EngineResult, Failure> {
     let (name, seed) = (plan.engine.name().to_owned(), plan.seed);
-    let mut chosen = vec![scenario, Scenario::GracefulShutdown];
+    let mut chosen = vec![scenario, catalog::graceful_shutdown::SCENARIO];
     chosen.dedup();
     let mut scenarios = Vec::new();
     for scenario in chosen {
         plan.repeat = format!(
             "chronik-dev scenario {} --seed {seed}{options}",
-            scenario.name()
+            scenario.name
         );
         let (title, mut bar) = (
-            format!("{name}: {}", scenario.name()),
+            format!("{name}: {}", scenario.name),
             ProgressLine::new(printer),
         );
         let (ran, interrupted) = run_shown((&plan, scenario), &title, &mut bar, signals).await?;
@@ -199,7 +199,7 @@ impl EngineResult {
 }
 
 fn table(scenario: Scenario, results: &[EngineResult]) -> String {
-    let mut headers = vec![scenario.name()];
+    let mut headers = vec![scenario.name];
     headers.extend(results.iter().map(|it| it.name.as_str()));
     let mut table = Table::new(&headers);
     let mut row = |label: &str, cell: &dyn Fn(&EngineResult) -> Option<String>| {

@@ -13,10 +13,11 @@ use crate::cli::output::advice::command;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::summary::header;
-use crate::scenarios::ScenarioError;
-use crate::scenarios::catalog::Scenario;
 use crate::scenarios::history::RecordingError;
-use crate::scenarios::runner::{ArtifactTarget, CurrentRecorder, RunPlan, RunResult, Target, run};
+use crate::scenarios::runner::{
+    ArtifactTarget, CurrentRecorder, RunPlan, RunResult, Scenario, Target, run,
+};
+use crate::scenarios::{ScenarioError, catalog};
 use crate::supervisor::TerminationSignals;
 
 pub async fn drive(
@@ -36,11 +37,11 @@ pub async fn drive(
             let plan = sizes.apply(of_run(args, &plan, (scenario, number, sizes)));
             let title = title(scenario, number, runs);
             if number == 0 {
-                bar.line(&header(scenario.name(), printer.stderr));
+                bar.line(&header(scenario.name, printer.stderr));
             }
             let (ran, interrupted) =
                 run_shown((&plan, scenario), &title, &mut bar, &mut signals).await?;
-            if scenario == Scenario::Chaos {
+            if scenario == catalog::chaos::SCENARIO {
                 bar.line(&timeline(&ran.report));
             }
             results.add(args, scenario, ran)?;
@@ -81,8 +82,8 @@ pub async fn run_shown(
 
 fn title(scenario: Scenario, number: usize, runs: usize) -> String {
     match runs {
-        1 => scenario.name().to_owned(),
-        runs => format!("{} {}/{runs}", scenario.name(), number + 1),
+        1 => scenario.name.to_owned(),
+        runs => format!("{} {}/{runs}", scenario.name, number + 1),
     }
 }
 

@@ -18,10 +18,9 @@ use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 use crate::client::bootstrap;
-use crate::model::{Engine, Settings};
-use crate::scenarios::catalog::Scenario;
+use crate::model::{Capability, Engine, Settings};
 use crate::scenarios::runner::{RunPlan, Target};
-use crate::scenarios::{FaultCommands, machine};
+use crate::scenarios::{FaultCommands, catalog, machine};
 use crate::supervisor::{locate, sweep};
 
 pub use arguments::Args;
@@ -71,7 +70,7 @@ fn settings(args: &Args, plan: &RunPlan) -> Result<Settings, Failure> {
             let spec = locate(&user_dirs(), name)?;
             args.options.refuse_unmet(Some(&spec))?;
             // Only the settings of another engine can allow a loss.
-            Ok(if spec.engine.is_own() {
+            Ok(if spec.engine.has(Capability::OwnSettings) {
                 Settings::default()
             } else {
                 spec.settings
@@ -147,12 +146,11 @@ fn fault_commands(printer: Printer, file: &Path) -> Result<FaultCommands, Failur
 }
 
 fn list(style: Style) -> Outcome {
-    let rows = Scenario::ALL.into_iter().enumerate();
-    let rows = rows.map(|(place, scenario)| {
-        let all = if place < Scenario::USUAL {
-            "all"
-        } else {
+    let rows = catalog::ALL.iter().map(|scenario| {
+        let all = if scenario.is_extended {
             "extended"
+        } else {
+            "all"
         };
         (scenario, all)
     });
@@ -160,21 +158,21 @@ fn list(style: Style) -> Outcome {
         .clone()
         .map(|(scenario, all)| {
             json!({
-                "name": scenario.name(),
-                "what": scenario.words(),
+                "name": scenario.name,
+                "what": scenario.summary,
                 "in": all,
                 "needs_faults": scenario.injects_faults(),
             })
         })
         .collect();
     let lines = rows.map(|(scenario, all)| {
-        let name = format!("{:<22}", scenario.name());
+        let name = format!("{:<22}", scenario.name);
         let all = format!("{all:<9}");
         format!(
             "{} {} {}",
             style.cyan(&name),
             style.dim(&all),
-            scenario.words()
+            scenario.summary
         )
     });
     let text = lines.collect::<Vec<_>>().join("\n");

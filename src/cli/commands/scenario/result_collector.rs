@@ -6,12 +6,11 @@ use super::arguments::Args;
 use crate::cli::output::outcome::{Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
-use crate::scenarios::catalog::Scenario;
 use crate::scenarios::checker::Conclusion;
 use crate::scenarios::report::{
     self, Report, RunReport, ScenarioReport, SkippedScenario, data, junit,
 };
-use crate::scenarios::runner::RunResult;
+use crate::scenarios::runner::{RunResult, Scenario};
 
 #[derive(Debug)]
 pub struct ResultCollector {
@@ -34,7 +33,7 @@ impl ResultCollector {
 
     /// Adds one run, and writes all reports again.
     pub fn add(&mut self, args: &Args, scenario: Scenario, ran: RunResult) -> Result<(), Failure> {
-        let name = scenario.name();
+        let name = scenario.name;
         let named = |warning: String| format!("{name}: {warning}");
         self.warnings.extend(ran.warnings.into_iter().map(named));
         self.file(name, ran.report);

@@ -2,7 +2,7 @@
 
 use crate::cli::output::advice::command;
 use crate::model::NodeId;
-use crate::scenarios::catalog::Scenario;
+use crate::scenarios::runner::Scenario;
 use crate::supervisor::NodeAction;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl DashboardCommand {
                 format!("net partition {} {}", node.0, others.join(","))
             }
             Self::Heal => String::from("net heal"),
-            Self::Run(scenario) => format!("scenario {}", scenario.name()),
+            Self::Run(scenario) => format!("scenario {}", scenario.name),
         }
     }
 
@@ -44,6 +44,7 @@ impl DashboardCommand {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::scenarios::catalog;
 
     #[test]
     fn every_command_has_a_command_line() {
@@ -52,7 +53,7 @@ mod tests {
             others: vec![NodeId(1), NodeId(3)],
         };
         let kill = DashboardCommand::Act(NodeAction::Kill, NodeId(2));
-        let scenario = DashboardCommand::Run(Scenario::LeaderFailover);
+        let scenario = DashboardCommand::Run(catalog::leader_failover::SCENARIO);
         for (command, cluster, line) in [
             (&kill, "dev", "chronik-dev kill 2"),
             (&kill, "orders", "chronik-dev kill 2 --cluster orders"),

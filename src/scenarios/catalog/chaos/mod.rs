@@ -19,18 +19,48 @@ use futures::future::{join, join_all, try_join_all};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use super::PARTITIONS;
+use super::{PARTITIONS, SMALL_SEGMENTS};
 use crate::client::producer::Acks;
-use crate::model::NodeId;
+use crate::model::{Capability, NodeId};
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{ClientKind, FaultId, FaultKind, Phase, TopicPartition};
+use crate::scenarios::history::{
+    ClientKind, FaultId, FaultKind, MinimumEvidence, Phase, TopicPartition,
+};
 use crate::scenarios::nemesis::has_all_classes;
-use crate::scenarios::runner::{Placement, ScenarioRun};
+use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::scenarios::workload::{
     GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal,
 };
 use moves::TimedMove;
 use round::{ChaosFault, ChaosRound, DiskFault, TimedFault};
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[
+        FaultKind::Kill,
+        FaultKind::Pause,
+        FaultKind::Cut,
+        FaultKind::Slow,
+        FaultKind::DiskLoss,
+        FaultKind::DiskDamage,
+    ],
+    needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
+    settings: &[SMALL_SEGMENTS, ("log.retention.check.interval.ms", "1000")],
+    clients: &[
+        (ClientKind::PlainProducer, 0),
+        (ClientKind::Consumer, 0),
+        (ClientKind::GroupReads, 0),
+        (ClientKind::GroupCommits, 0),
+        (ClientKind::ReadCommitted, 1),
+        (ClientKind::GroupReads, 2),
+        (ClientKind::GroupCommits, 2),
+    ],
+    evidence: |_, _| MinimumEvidence::faults(2),
+    ..Scenario::new(
+        "chaos",
+        "random faults and lost disks during moves and other operations",
+        |run| Box::pin(execute(run)),
+    )
+};
 
 /// Bytes of a value. It is large, so that the load seals a segment every few seconds.
 const SIZE: usize = 2048;
@@ -46,7 +76,7 @@ const OVERLAPPING_FAULTS: &str =
 const MOVING: &str = "replicas move: the node of a read_committed consumer may have none, \
     and a transaction waits for each of its partitions and coordinators in turn";
 
-pub async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.movable_topic("orders", PARTITIONS).await?;
     let invoices = run.movable_topic("invoices", 2).await?;
     let payments = run.topic("payments", 1, &[]).await?;

@@ -5,7 +5,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use super::{CommandStatus, LastCommand, Message, Mode, Model, Ownership, TestLoad};
 use crate::cli::commands::ui::command::DashboardCommand;
 use crate::model::NodeId;
-use crate::scenarios::catalog::Scenario;
+use crate::scenarios::catalog;
 use crate::supervisor::{NodeAction, NodeState};
 
 /// Number of partitions by which Page Up and Page Down scroll.
@@ -110,7 +110,7 @@ impl Model {
                 at: at.saturating_sub(1),
             },
             KeyCode::Down => Mode::Choosing {
-                at: (at + 1).min(Scenario::SHARED - 1),
+                at: (at + 1).min(catalog::for_existing_cluster().len() - 1),
             },
             KeyCode::Enter | KeyCode::Esc | KeyCode::Char('q' | 'x') => Mode::Normal,
             _ => return None,
@@ -118,7 +118,7 @@ impl Model {
         if key != KeyCode::Enter {
             return None;
         }
-        self.run(DashboardCommand::Run(Scenario::ALL[at]))
+        self.run(DashboardCommand::Run(catalog::for_existing_cluster()[at]))
     }
 
     fn press_quitting(&mut self, key: KeyCode) -> Option<Effect> {
@@ -194,6 +194,7 @@ impl Model {
 mod tests {
     use super::super::fixture::{cluster, press, press_char};
     use super::*;
+    use crate::scenarios::runner::Scenario;
 
     fn model(ownership: Ownership) -> Model {
         let mut model = Model::new(String::from("dev"), ownership);
@@ -283,7 +284,10 @@ mod tests {
         assert_eq!(press_char(&mut model, 'k'), None);
         press(&mut model, KeyCode::Down);
         let chosen = command(press(&mut model, KeyCode::Enter));
-        assert_eq!(chosen, DashboardCommand::Run(Scenario::ALL[1]));
+        assert_eq!(
+            chosen,
+            DashboardCommand::Run(catalog::for_existing_cluster()[1])
+        );
         model.apply(Message::Scenario(Some(String::from("it runs"))));
         assert_eq!(press_char(&mut model, 'x'), Some(Effect::StopScenario));
     }

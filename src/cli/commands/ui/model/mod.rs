@@ -48,7 +48,7 @@ pub enum Mode {
         before: String,
     },
     Choosing {
-        /// Index of the selected scenario in `Scenario::ALL`.
+        /// Index of the selected scenario in `catalog::for_existing_cluster()`.
         at: usize,
     },
     Help,

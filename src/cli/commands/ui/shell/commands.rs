@@ -17,9 +17,10 @@ use crate::cli::output::outcome::Failure;
 use crate::cli::output::render::clock::time_of_day;
 use crate::model::NodeId;
 use crate::scenarios::ScenarioError;
-use crate::scenarios::catalog::Scenario;
 use crate::scenarios::checker::Conclusion;
-use crate::scenarios::runner::{CurrentRecorder, RunPlan, RunResult, Target, run as run_to_end};
+use crate::scenarios::runner::{
+    CurrentRecorder, RunPlan, RunResult, Scenario, Target, run as run_to_end,
+};
 use crate::scenarios::workload::{ProgressSnapshot, Recorder};
 use crate::supervisor::{ClusterHandle, ClusterName, ControlError, Fault, Selector, locate};
 
@@ -113,9 +114,7 @@ fn step(scenario: Scenario, snapshot: &ProgressSnapshot) -> String {
     let elapsed = snapshot.elapsed.as_secs_f64();
     format!(
         "{}: {}, {elapsed:.1} s, {} acked",
-        scenario.name(),
-        snapshot.step,
-        snapshot.acked
+        scenario.name, snapshot.step, snapshot.acked
     )
 }
 

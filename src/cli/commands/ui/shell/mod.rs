@@ -30,7 +30,7 @@ use super::model::{
 use super::view::{self, Theme};
 use crate::cli::output::outcome::{Failure, termination_signals};
 use crate::cli::output::render::clock::time_of_day;
-use crate::scenarios::catalog::Scenario;
+use crate::scenarios::runner::Scenario;
 use crate::supervisor::{
     ClusterEvent, ClusterName, ClusterStatus, ControlError, SupervisorProcess, TerminationSignals,
 };
@@ -228,7 +228,7 @@ impl Shell {
     fn start_scenario(&mut self, scenario: Scenario) {
         let (stop, stopped) = watch::channel(false);
         self.scenario = Some(stop);
-        let starting = format!("{}: starting", scenario.name());
+        let starting = format!("{}: starting", scenario.name);
         self.model.apply(Message::Scenario(Some(starting)));
         let (name, outbox) = (self.name.clone(), self.outbox.clone());
         let running = commands::run_scenario(name, scenario, stopped, outbox);

@@ -10,7 +10,7 @@ use super::{Theme, bold};
 use crate::cli::commands::ui::command::DashboardCommand;
 use crate::cli::commands::ui::model::{Mode, Model};
 use crate::cli::output::render::Tone;
-use crate::scenarios::catalog::Scenario;
+use crate::scenarios::catalog;
 
 const HELP: [(&str, &str); 17] = [
     ("↑ ↓ 1-9", "select a node"),
@@ -78,14 +78,14 @@ fn help(theme: Theme) -> Vec<Line<'static>> {
 }
 
 fn scenarios(model: &Model, theme: Theme, at: usize) -> Vec<Line<'static>> {
-    let rows = Scenario::ALL.into_iter().take(Scenario::SHARED).enumerate();
+    let rows = catalog::for_existing_cluster().into_iter().enumerate();
     let rows = rows.map(|(place, scenario)| {
         let chosen = place == at;
         let mark = if chosen { "▸ " } else { "  " };
         let line = Line::from(vec![
             Span::raw(mark),
-            theme.span(Tone::Notice, format!("{:<22}", scenario.name())),
-            Span::raw(scenario.words()),
+            theme.span(Tone::Notice, format!("{:<22}", scenario.name)),
+            Span::raw(scenario.summary),
         ]);
         let weight = if chosen {
             Modifier::BOLD
@@ -94,7 +94,8 @@ fn scenarios(model: &Model, theme: Theme, at: usize) -> Vec<Line<'static>> {
         };
         line.style(Style::new().add_modifier(weight))
     });
-    let command = DashboardCommand::Run(Scenario::ALL[at]).command(&model.cluster);
+    let command =
+        DashboardCommand::Run(catalog::for_existing_cluster()[at]).command(&model.cluster);
     let last = [
         Line::default(),
         Line::from(vec![theme.span(Tone::Quiet, "$ "), bold(command)]),

@@ -6,8 +6,6 @@ mod checked;
 use std::time::Duration;
 
 use crate::model::{Engine, NodeId};
-use crate::scenarios::Invariant;
-use crate::scenarios::catalog::Scenario;
 use crate::scenarios::checker::check_history;
 use crate::scenarios::history::{
     AssignmentId, ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult,
@@ -19,6 +17,8 @@ use crate::scenarios::history::{
 };
 use crate::scenarios::metrics::{FORMED, REJOINED, measure};
 use crate::scenarios::report::{Report, RunReport, ScenarioReport};
+use crate::scenarios::runner::Scenario;
+use crate::scenarios::{Invariant, catalog};
 
 pub use checked::{checked, one_of_each};
 
@@ -118,7 +118,9 @@ impl SampleRun {
         });
         Header {
             engine: None,
-            limits: Some(Scenario::LeaderFailover.limits(&Engine::Own, std::time::Duration::ZERO)),
+            limits: Some(
+                catalog::leader_failover::SCENARIO.limits(&Engine::Own, std::time::Duration::ZERO),
+            ),
             version: VERSION,
             scenario: self.scenario.to_owned(),
             seed: 42,

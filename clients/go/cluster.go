@@ -71,21 +71,6 @@ func (c *Cluster) BootstrapServers() []string {
 	return strings.Split(c.bootstrap, ",")
 }
 
-// Kill sends SIGKILL to nodes, such as "2" or "leader:orders/0".
-func (c *Cluster) Kill(selector string) error {
-	return c.run(nil, "kill", selector)
-}
-
-// Heal removes network faults, resumes paused nodes and starts those that are down.
-func (c *Cluster) Heal() error {
-	for _, words := range [][]string{{"net", "heal"}, {"resume", "all"}, {"start", "all"}} {
-		if err := c.run(nil, words...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // Command runs any command on this cluster and returns the data of its JSON output.
 func (c *Cluster) Command(words ...string) (data json.RawMessage, err error) {
 	err = c.run(&data, words...)

@@ -8,14 +8,45 @@ export interface Cluster {
   readonly bootstrapServers: string;
   /** Sends SIGKILL to nodes, such as "2" or "leader:orders/0". */
   kill(selector: string): Promise<void>;
-  /** Removes network faults, resumes paused nodes and starts those that are down. */
-  heal(): Promise<void>;
+  /** Stops nodes gracefully. */
+  stop(selector: string): Promise<void>;
+  /** Sends SIGSTOP to nodes. */
+  pause(selector: string): Promise<void>;
+  /** Separates groups of nodes, such as "1" and "2,3". */
+  partition(...groups: string[]): Promise<FaultId>;
+  /** Drops all traffic in one direction. An end is a node, "client", or "client:NAME". */
+  cut(sender: string, receiver: string): Promise<FaultId>;
+  /** Delays the traffic between two ends, in each direction. */
+  slow(one: string, other: string, delayMs: number): Promise<FaultId>;
+  /** Resets existing and new connections between two ends. */
+  resetConnections(one: string, other: string): Promise<FaultId>;
+  /** Executes requests such as "produce", and loses their responses; one by default. */
+  loseResponse(api: string, requests?: Requests): Promise<FaultId>;
+  /** Answers requests with an error such as "NOT_ENOUGH_REPLICAS". */
+  fail(api: string, error: string, requests?: Requests): Promise<FaultId>;
+  /** Leaves a running node no space for records. */
+  fillDisk(selector: string): Promise<FaultId>;
+  /** Deletes all data of a node that is down. */
+  loseDisk(selector: string): Promise<void>;
+  /** Damages the write-ahead log of a node that is down. */
+  damageDisk(selector: string): Promise<void>;
+  /** Ends one fault. Without an id, ends all, and starts the nodes that are down. */
+  heal(fault?: FaultId): Promise<void>;
   /** Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too. */
   verdict(options?: { expect?: string[]; strict?: boolean; allowUnacked?: boolean; settle?: string }): Promise<Verdict>;
   /** Runs any command on this cluster and returns the `data` of its JSON output. */
   command(...words: (string | number)[]): Promise<any>;
   /** Stops the cluster and removes its data. */
   close(): Promise<void>;
+}
+
+export type FaultId = number;
+
+/** Limits a fault to a topic, to a client id or group, or to a number of requests. */
+export interface Requests {
+  topic?: string;
+  client?: string;
+  count?: number;
 }
 
 export interface Verdict {
@@ -39,7 +70,7 @@ export interface Verdict {
     message: string;
     details: string[];
   }[];
-  faults: { fault: string; began_ms: number; ended_ms: number | null; election_ms: number | null }[];
+  faults: { id: FaultId; fault: string; began_ms: number; ended_ms: number | null; election_ms: number | null }[];
   not_visible: string[];
 }
 

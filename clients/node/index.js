@@ -48,10 +48,52 @@ class Cluster {
     await this.command("kill", selector);
   }
 
-  async heal() {
-    await this.command("net", "heal");
-    await this.command("resume", "all");
-    await this.command("start", "all");
+  async stop(selector) {
+    await this.command("stop", selector);
+  }
+
+  async pause(selector) {
+    await this.command("pause", selector);
+  }
+
+  async partition(...groups) {
+    return this.#inject(["net", "partition", ...groups]);
+  }
+
+  async cut(sender, receiver) {
+    return this.#inject(["net", "cut", `${sender}..${receiver}`]);
+  }
+
+  async slow(one, other, delayMs) {
+    return this.#inject(["net", "slow", `${one}=${other}`, `${delayMs}ms`]);
+  }
+
+  async resetConnections(one, other) {
+    return this.#inject(["net", "reset", `${one}=${other}`]);
+  }
+
+  async loseResponse(api, requests) {
+    return this.#inject(["net", "lose-response", api], requests);
+  }
+
+  async fail(api, error, requests) {
+    return this.#inject(["net", "fail", api, error], requests);
+  }
+
+  async fillDisk(selector) {
+    return this.#inject(["disk", "fill", selector]);
+  }
+
+  async loseDisk(selector) {
+    await this.command("disk", "lose", selector);
+  }
+
+  async damageDisk(selector) {
+    await this.command("disk", "damage", selector);
+  }
+
+  async heal(fault) {
+    await this.command("heal", ...(fault === undefined ? [] : [fault]));
   }
 
   async verdict({ expect = [], strict, allowUnacked, settle } = {}) {
@@ -69,6 +111,11 @@ class Cluster {
 
   close() {
     return stop(this.#supervisor);
+  }
+
+  async #inject(words, options = {}) {
+    const given = Object.entries(options).filter(([, value]) => value !== undefined);
+    return (await this.command(...words, ...given.map(([name, value]) => `--${name}=${value}`))).id;
   }
 
   async #run(words) {

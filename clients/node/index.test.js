@@ -46,3 +46,30 @@ test("errors have a message and hints", async (t) => {
 test("an open cluster does not keep the process alive", () => {
   execFileSync(process.execPath, ["-e", "require('./index').start()"], { cwd: __dirname, timeout: 30_000 });
 });
+
+test("each fault has a method", async (t) => {
+  const cluster = await start();
+  t.after(() => cluster.close());
+  await cluster.fillDisk("1");
+  await cluster.stop("3");
+  await cluster.damageDisk("3");
+  await cluster.loseDisk("3");
+  await cluster.pause("2");
+  await cluster.partition("1", "2,3");
+  await cluster.slow("client", "1", 5);
+  await cluster.resetConnections("1", "3");
+  await cluster.loseResponse("produce");
+  await cluster.fail("fetch", "NOT_LEADER_OR_FOLLOWER", { topic: "orders", client: "billing", count: 2 });
+  await cluster.heal(await cluster.cut("1", "2"));
+  const active = (await cluster.command("faults")).map(({ fault }) => fault);
+  assert.deepEqual(active, [
+    "disk-full node-1",
+    "stop node-3",
+    "pause node-2",
+    "partition node-1 | node-2,node-3",
+    "slow client=node-1 5ms",
+    "reset node-1=node-3",
+    "lose-response produce",
+    "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2",
+  ]);
+});

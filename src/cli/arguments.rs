@@ -7,9 +7,9 @@ use clap::{CommandFactory, Parser, Subcommand};
 use serde_json::json;
 
 use super::commands::{
-    bench, completions, consume, doctor, down, engine, env, faults, logs, ls, metrics, net, node,
-    nodes, ports, produce, repair, run, scenario, search, status, supervise, topic, ui, up,
-    verdict, verify,
+    bench, completions, consume, disk, doctor, down, engine, env, faults, heal, logs, ls, metrics,
+    net, node, nodes, ports, produce, repair, run, scenario, search, status, supervise, topic, ui,
+    up, verdict, verify,
 };
 use super::output::outcome::{CommandResult, Outcome};
 use super::output::printer::{Global, Printer};
@@ -66,8 +66,12 @@ pub enum Command {
     Resume(nodes::UntimedArgs),
     /// Inject network faults between nodes or for clients, and heal them
     Net(net::Args),
+    /// Fill, damage or remove the disk of a node
+    Disk(disk::Args),
     /// List active faults and when they end
     Faults(faults::Args),
+    /// End one fault, or all
+    Heal(heal::Args),
     /// Print the environment variables that clients need
     Env(env::Args),
     /// Run a command with a temporary cluster, optionally under faults
@@ -152,6 +156,8 @@ pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Pause(args) => nodes::run_timed(printer, NodeAction::Pause, &args),
         Command::Resume(args) => nodes::run_untimed(printer, NodeAction::Resume, &args),
         Command::Net(args) => net::run(printer, &args),
+        Command::Disk(args) => disk::run(printer, &args),
+        Command::Heal(args) => heal::run(printer, &args),
         Command::Faults(args) => faults::run(printer, &args),
         Command::Env(args) => env::run(printer, &args),
         Command::Run(args) => run::run(printer, &args),

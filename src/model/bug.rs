@@ -74,6 +74,8 @@ pub enum Bug {
     FetchRepeatsABatch,
     /// A new leader has no producer state, so it stores retried batches twice.
     DedupeLostOnFailover,
+    /// A leader stores the retry of a committed batch again.
+    RetryStoredAgain,
     /// A restarted node acks records with an offset that is one too high.
     OffsetOffByOneAfterRestart,
     /// After every 100 records, one batch is stored without its last record.

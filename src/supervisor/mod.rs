@@ -29,10 +29,12 @@ mod tests;
 
 pub use actor::SupervisorExit;
 pub use api::{
-    ActionResult, AwaitedNodes, ClusterEvent, ClusterName, ClusterState, ClusterStatus,
-    CompletedPhase, ControlError, ControlErrorCode, DataLocation, FaultView, LastErrors,
-    LaunchRequest, LinkMode, NodeAction, NodePartitionStats, NodeState, NodeView, Problem,
-    ProcessExit, Selector, StartPhase, escape, is_error, last_line, traffic,
+    ActionResult, ActiveFault, AwaitedNodes, ClientEffect, ClientFault, ClusterEvent, ClusterName,
+    ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
+    DiskFault, Fault, FaultApi, FaultId, FileClass, HealScope, InjectedFault, LastErrors,
+    LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats, NodeState, NodeView,
+    Problem, ProcessExit, ProcessFault, RequestFilter, Selector, StartPhase, escape, is_error,
+    last_line, traffic,
 };
 pub use control::election::leader_for;
 pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard, locate, wipe};
@@ -45,11 +47,10 @@ pub use process::init::run_as_init;
 pub use process::spawn::{ExitWatcher, Spawner, exec_engine, shell_command};
 pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
 pub use process::user_command::{ProcessGroup, StdoutTarget, UserCommand, has_terminal};
-pub use relay::clients::fault::{ClientEffect, ClientFault, FaultApi, RequestFilter};
-pub use relay::peers::Fault;
 pub use run::supervise;
 pub use startup::error::{PortConflict, StartError};
 pub use startup::prepare::{DryRun, dry_run, refuse_contradiction};
+pub use state_dir::disk_faults::has_all_classes;
 pub use state_dir::user_dirs::{UserDirs, ensure_private};
 pub use state_dir::{
     ClusterDir, ClusterEntry, DirectoryError, abandoned, find, list, register, sweep,

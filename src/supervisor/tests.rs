@@ -179,7 +179,7 @@ async fn commands_reach_a_running_supervisor_and_down_ends_it() {
         assert_eq!(paused.nodes, [crate::model::NodeId(2)]);
         let status = handle.status().await.unwrap();
         assert_eq!(status.nodes[1].state, NodeState::Paused);
-        assert_eq!(status.faults[0].fault, "pause node-2");
+        assert_eq!(status.faults[0].text, "pause node-2");
         act(NodeAction::Resume, "2").await.unwrap();
         act(NodeAction::Kill, "1").await.unwrap();
         let status = handle.status().await.unwrap();

@@ -47,10 +47,10 @@ fn the_exit_code_is_that_of_the_command_or_else_of_the_verdict() {
 fn faults_follow_each_other_and_the_last_one_kills_the_whole_command() {
     let user = User::new();
     let script = "test -e child && exit; sleep 120 & echo $! > child; $0 topic create a
-        for n in $(seq 1200); do echo $n; sleep 0.05; done | $0 produce a";
+        for n in $(seq 2400); do echo $n; sleep 0.05; done | $0 produce a";
     let (code, verdict) = run(
         &user,
-        "--faults leader-kill,lost-responses,rolling-restart,app-kill",
+        "--faults leader-kill,leader-pause,disk-full,lost-responses,rolling-restart,app-kill",
         script,
     );
     assert_eq!(code, 0, "{verdict}");
@@ -61,7 +61,16 @@ fn faults_follow_each_other_and_the_last_one_kills_the_whole_command() {
         .collect();
     assert_eq!(
         names,
-        ["kill", "lose-response", "stop", "stop", "stop", "app-kill"]
+        [
+            "kill",
+            "pause",
+            "disk-full",
+            "lose-response",
+            "stop",
+            "stop",
+            "stop",
+            "app-kill"
+        ]
     );
     assert!(faults.is_sorted_by(|a, b| a["ended_ms"].as_f64() <= b["began_ms"].as_f64()));
     let child = std::fs::read_to_string(user.path("tmp/child")).unwrap();

@@ -20,6 +20,7 @@ mod engines;
 mod environments;
 mod failover;
 mod fault_commands;
+mod faults;
 mod group;
 mod hostile;
 mod identity;

@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 65] = [
+const TABLE: [Row; 66] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 6),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -62,6 +62,7 @@ const TABLE: [Row; 65] = [
     Row("high-watermark-regresses", "node-failure-recovery", Invariant::HighWatermark, 1),
     Row("fetch-skips-a-batch", "topic-replication", Invariant::Order, 1),
     Row("fetch-repeats-a-batch", "topic-replication", Invariant::Order, 1),
+    Row("retry-stored-again", "lost-responses", Invariant::NoDuplicate, 1),
     Row("dedupe-lost-on-failover", "leader-failover", Invariant::NoDuplicate, 1),
     Row("offset-off-by-one-after-restart", "metadata-persistence", Invariant::OneOffsetOneValue, 1),
     Row("offset-off-by-one-after-restart", "rolling-restart", Invariant::OneOffsetOneValue, 1),

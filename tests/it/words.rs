@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::user::User;
 
 /// All commands and subcommands.
-const COMMANDS: [&str; 45] = [
+const COMMANDS: [&str; 50] = [
     "up",
     "down",
     "status",
@@ -35,7 +35,12 @@ const COMMANDS: [&str; 45] = [
     "net lose-response",
     "net fail",
     "net heal",
+    "disk",
+    "disk fill",
+    "disk lose",
+    "disk damage",
     "faults",
+    "heal",
     "env",
     "run",
     "verdict",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -95,5 +96,40 @@ func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestEachFaultHasAMethod(t *testing.T) {
+	cluster := start(t, chronik.Options{})
+	must := func(fault chronik.FaultID, err error) chronik.FaultID {
+		check(t, err)
+		return fault
+	}
+	must(cluster.FillDisk("1"))
+	check(t, cluster.Stop("3"))
+	check(t, cluster.DamageDisk("3"))
+	check(t, cluster.LoseDisk("3"))
+	check(t, cluster.Pause("2"))
+	must(cluster.Partition("1", "2,3"))
+	must(cluster.Slow("client", "1", 5*time.Millisecond))
+	must(cluster.ResetConnections("1", "3"))
+	must(cluster.LoseResponse("produce", chronik.Requests{}))
+	must(cluster.Fail("fetch", "NOT_LEADER_OR_FOLLOWER", chronik.Requests{Topic: "orders", Client: "billing", Count: 2}))
+	check(t, cluster.HealFault(must(cluster.Cut("1", "2"))))
+	data, err := cluster.Command("faults")
+	check(t, err)
+	var active []struct{ Fault string }
+	check(t, json.Unmarshal(data, &active))
+	if !slices.Equal(active, []struct{ Fault string }{
+		{"disk-full node-1"},
+		{"stop node-3"},
+		{"pause node-2"},
+		{"partition node-1 | node-2,node-3"},
+		{"slow client=node-1 5ms"},
+		{"reset node-1=node-3"},
+		{"lose-response produce"},
+		{"fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2"},
+	}) {
+		t.Fatal(active)
 	}
 }

@@ -47,11 +47,53 @@ class Cluster:
         """Sends SIGKILL to nodes, such as "2" or "leader:orders/0"."""
         self.command("kill", selector)
 
-    def heal(self):
-        """Removes network faults, resumes paused nodes and starts those that are down."""
-        self.command("net", "heal")
-        self.command("resume", "all")
-        self.command("start", "all")
+    def stop(self, selector):
+        """Stops nodes gracefully."""
+        self.command("stop", selector)
+
+    def pause(self, selector):
+        """Sends SIGSTOP to nodes."""
+        self.command("pause", selector)
+
+    def partition(self, *groups):
+        """Separates groups of nodes, such as "1" and "2,3"."""
+        return self._inject("net", "partition", *groups)
+
+    def cut(self, sender, receiver):
+        """Drops all traffic in one direction. An end is a node, "client", or "client:NAME"."""
+        return self._inject("net", "cut", f"{sender}..{receiver}")
+
+    def slow(self, one, other, delay_ms):
+        """Delays the traffic between two ends, in each direction."""
+        return self._inject("net", "slow", f"{one}={other}", f"{delay_ms}ms")
+
+    def reset_connections(self, one, other):
+        """Resets existing and new connections between two ends."""
+        return self._inject("net", "reset", f"{one}={other}")
+
+    def lose_response(self, api, *, topic=None, client=None, count=None):
+        """Executes requests such as "produce", and loses their responses; one by default."""
+        return self._inject("net", "lose-response", api, topic=topic, client=client, count=count)
+
+    def fail(self, api, error, *, topic=None, client=None, count=None):
+        """Answers requests with an error such as "NOT_ENOUGH_REPLICAS"."""
+        return self._inject("net", "fail", api, error, topic=topic, client=client, count=count)
+
+    def fill_disk(self, selector):
+        """Leaves a running node no space for records."""
+        return self._inject("disk", "fill", selector)
+
+    def lose_disk(self, selector):
+        """Deletes all data of a node that is down."""
+        self.command("disk", "lose", selector)
+
+    def damage_disk(self, selector):
+        """Damages the write-ahead log of a node that is down."""
+        self.command("disk", "damage", selector)
+
+    def heal(self, fault=None):
+        """Ends the fault with this id. Without one, ends all, and starts the nodes that are down."""
+        self.command("heal", *([] if fault is None else [fault]))
 
     def verdict(self, *expect, strict=False, allow_unacked=False, settle=None):
         """Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too."""
@@ -75,6 +117,10 @@ class Cluster:
 
     def __exit__(self, *_):
         self.close()
+
+    def _inject(self, *words, **options):
+        flags = [f"--{name}={value}" for name, value in options.items() if value is not None]
+        return self.command(*words, *flags)["id"]
 
     def _run(self, words):
         return _parse(_spawn(self.name, words).communicate()[0])

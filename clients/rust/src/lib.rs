@@ -1,11 +1,14 @@
 //! Starts a chronik-dev cluster for a test, injects faults, and gets the verdict about its clients.
 
+mod faults;
+
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fmt, thread};
 
+pub use faults::{FaultId, Requests};
 pub use serde_json::Value;
 
 /// Longer than the time that the supervisor gives its nodes to stop.
@@ -59,18 +62,6 @@ impl Cluster {
     /// Addresses, separated by commas.
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap
-    }
-
-    /// Sends SIGKILL to nodes, such as `"2"` or `"leader:orders/0"`.
-    pub fn kill(&self, selector: &str) -> Result<(), Error> {
-        self.command(&["kill", selector]).map(drop)
-    }
-
-    /// Removes network faults, resumes paused nodes and starts those that are down.
-    pub fn heal(&self) -> Result<(), Error> {
-        self.command(&["net", "heal"])?;
-        self.command(&["resume", "all"])?;
-        self.command(&["start", "all"]).map(drop)
     }
 
     /// Checks the traffic so far, with the flags of `chronik-dev verdict`. A failed verdict is not

@@ -1,6 +1,7 @@
 use std::path::Path;
+use std::time::Duration;
 
-use chronik_test::{Cluster, Error, Options};
+use chronik_test::{Cluster, Error, Options, Requests};
 
 #[test]
 fn a_producer_survives_a_leader_kill() -> Result<(), Error> {
@@ -44,5 +45,50 @@ fn errors_have_a_message_and_hints() -> Result<(), Error> {
         like: None,
     };
     assert_eq!(Cluster::start(options).unwrap_err().code, "USAGE");
+    Ok(())
+}
+
+#[test]
+fn each_fault_has_a_method() -> Result<(), Error> {
+    let cluster = Cluster::start(Options::default())?;
+    cluster.fill_disk("1")?;
+    cluster.stop("3")?;
+    cluster.damage_disk("3")?;
+    cluster.lose_disk("3")?;
+    cluster.pause("2")?;
+    cluster.partition(&["1", "2,3"])?;
+    cluster.slow("client", "1", Duration::from_millis(5))?;
+    cluster.reset_connections("1", "3")?;
+    cluster.lose_response("produce", Requests::default())?;
+    cluster.fail(
+        "fetch",
+        "NOT_LEADER_OR_FOLLOWER",
+        Requests {
+            topic: Some("orders"),
+            client: Some("billing"),
+            count: Some(2),
+        },
+    )?;
+    cluster.heal_fault(cluster.cut("1", "2")?)?;
+    let faults = cluster.command(&["faults"])?;
+    let active: Vec<_> = faults
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|active| active["fault"].clone())
+        .collect();
+    assert_eq!(
+        active,
+        [
+            "disk-full node-1",
+            "stop node-3",
+            "pause node-2",
+            "partition node-1 | node-2,node-3",
+            "slow client=node-1 5ms",
+            "reset node-1=node-3",
+            "lose-response produce",
+            "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2",
+        ]
+    );
     Ok(())
 }

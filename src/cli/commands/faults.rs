@@ -25,13 +25,13 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         printer.say("no active faults");
         return Ok(outcome);
     }
-    let mut table = Table::new(&["FAULT", "ENDS"]);
+    let mut table = Table::new(&["ID", "FAULT", "ENDS"]);
     for fault in &faults {
         let ends = fault.ends_in_ms.map_or_else(
             || format!("with {}", tables::ending_command(&status.cluster, fault)),
             |ms| format!("in {:.1} s", ms / 1e3),
         );
-        table.add_row([fault.fault.clone(), ends]);
+        table.add_row([fault.id.to_string(), fault.text.clone(), ends]);
     }
     Ok(outcome.with_text(table.text()))
 }

@@ -3,11 +3,13 @@
 pub mod bench;
 pub mod completions;
 pub mod consume;
+pub mod disk;
 pub mod doctor;
 pub mod down;
 pub mod engine;
 pub mod env;
 pub mod faults;
+pub mod heal;
 pub mod logs;
 pub mod ls;
 pub mod metrics;

@@ -150,6 +150,7 @@ fn act(
         let text = text(action, &acted);
         let data = json!({
             "nodes": acted.nodes,
+            "fault_ids": acted.faults.iter().map(|fault| fault.id).collect::<Vec<_>>(),
             "took_ms": acted.took_ms,
             "old_leader": acted.old_leader,
             "new_leader": acted.new_leader,

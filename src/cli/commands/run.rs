@@ -22,12 +22,12 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::progress::describe;
-use crate::model::{ClusterSpec, Engine, defaults};
+use crate::model::{Capability, ClusterSpec, Engine, defaults};
 use crate::ports::PlanPolicy;
 use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
 use crate::scenarios::checker::Conclusion;
 use crate::supervisor::{
-    ClusterDir, ClusterEvent, ClusterHandle, ClusterName, LaunchRequest, ProcessGroup,
+    ClusterDir, ClusterEvent, ClusterHandle, ClusterName, Fault, LaunchRequest, ProcessGroup,
     StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, sweep,
 };
 
@@ -151,6 +151,12 @@ impl Args {
         if (cuts || has(ApplicationFault::Chaos)) && !(2..=most).contains(&nodes.into()) {
             return Err(Failure::usage(format!(
                 "network-partition and chaos need 2 to {most} nodes"
+            )));
+        }
+        if has(ApplicationFault::DiskFull) && !engine.has(Capability::Storage) {
+            return Err(Failure::usage(format!(
+                "disk-full is not available with engine {}",
+                engine.name()
             )));
         }
         match engine.why_no_relays() {
@@ -303,7 +309,7 @@ impl Application<'_> {
                 () = self.kill.notified(), if !self.ended.is_cancelled() => {
                     child.signal_all(Signal::SIGKILL).await.map_err(failed)?;
                     child.wait().await.map_err(failed)?;
-                    self.handle.note_application_kill().await?;
+                    self.handle.inject(Fault::ApplicationKill, None).await?;
                     self.printer.say(self.printer.event_line("the command was killed, and starts again"));
                     child = self.spawn().await?;
                 }

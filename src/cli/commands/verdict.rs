@@ -145,7 +145,8 @@ pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<
 fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
     let faults = report.traffic.faults.iter().map(|fault| {
         json!({
-            "fault": fault.name,
+            "id": fault.id,
+            "fault": fault.fault.to_string(),
             "began_ms": millis(fault.began),
             "ended_ms": fault.ended.map(millis),
             "election_ms": fault.election.map(millis),

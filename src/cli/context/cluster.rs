@@ -1,15 +1,18 @@
 //! The `--cluster` option, and the exit codes of supervisor errors.
 
 use std::path::Path;
+use std::time::Duration;
+
+use serde_json::json;
 
 use crate::cli::output::advice::{advice, command};
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
-use crate::model::{Capability, ClusterSpec, NodeId};
+use crate::model::{Capability, ClusterSpec, NodeId, show_duration};
 use crate::supervisor::{
-    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Selector, UserDirs,
-    find, leader_for, list, locate,
+    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Fault, InjectedFault,
+    Selector, UserDirs, find, leader_for, list, locate,
 };
 
 #[derive(Debug, Clone, clap::Args)]
@@ -88,6 +91,21 @@ impl Cluster {
                 "name another cluster with --cluster, or leave out --data-dir and CHRONIK_DATA_DIR",
             ),
         )
+    }
+
+    /// Injects a fault, and says when it ends. Fails as [`ClusterHandle::inject`] does.
+    pub async fn inject(&self, fault: Fault, lasting: Option<Duration>) -> CommandResult {
+        let handle = self.connect().await?;
+        let InjectedFault { id, proof, .. } = handle.inject(fault.clone(), lasting).await?;
+        let text = match (lasting, &proof) {
+            (_, Some(proof)) if fault.is_instant() => format!("{fault}: {proof}"),
+            (Some(lasting), _) => format!("{fault} for {}", show_duration(lasting)),
+            (None, _) => format!("{fault} until {}", self.command(&format!("heal {id}"))),
+        };
+        let faults = handle.nodes().await?.faults;
+        let data =
+            json!({ "id": id, "fault": fault.to_string(), "proof": proof, "faults": faults });
+        Ok(Outcome::new(data).with_text(text))
     }
 
     /// Whether no supervisor runs the cluster.

@@ -43,6 +43,8 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             vec![format!("{describe} shows its partitions and their leaders")]
         }
         Problem::Paused(node) => vec![command(&format!("resume {}", node.0))],
+        Problem::StillRuns(node) => vec![command(&format!("kill {}", node.0))],
+        Problem::OtherFaults => vec![format!("{} lists the active faults", command("faults"))],
         Problem::ActionTimeout => vec![command("status"), command("logs --errors")],
         Problem::NodeDied(node) => vec![command(&format!("logs {} --errors", node.0))],
         Problem::StartFailed(node) => vec![logs(&node.0)],

@@ -10,16 +10,16 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::model::ClusterSpec;
 use crate::model::defaults::{BETWEEN_FAULTS, LONG_OUTAGE};
+use crate::model::{Capability, ClusterSpec};
 use crate::supervisor::{
-    ClientEffect, ClientFault, ClusterHandle, ControlError, Fault, FaultApi, NodeAction,
-    RequestFilter, Selector, leader_for,
+    ClientFault, ClusterHandle, ControlError, DiskFault, Fault, HealScope, LinkFault, NodeAction,
+    Selector, leader_for,
 };
 
 /// How long a killed leader stays down after the election.
 const DOWN: Duration = Duration::from_secs(1);
-/// How long a network fault lasts after the election.
+/// How long the other faults last after the election.
 const BROKEN: Duration = Duration::from_secs(3);
 /// How long the application works before its first kill. The time doubles with each kill, so that a
 /// command that begins anew each time comes to its end.
@@ -31,6 +31,10 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 pub enum ApplicationFault {
     /// Kill the leader of a partition that the application uses
     LeaderKill,
+    /// Pause such a leader
+    LeaderPause,
+    /// Fill the disk of such a leader
+    DiskFull,
     /// Stop and start each node in turn
     RollingRestart,
     /// Separate such a leader from the other nodes
@@ -62,14 +66,21 @@ impl FaultDriver<'_> {
             // The command may inject faults itself.
             self.ended.cancelled().await;
         }
-        injected.and(self.heal().await)
+        injected.and(self.handle.heal(HealScope::All).await.map(drop))
     }
 
     async fn repeat(&self, faults: &[ApplicationFault], seed: u64) -> Result<(), ControlError> {
         use ApplicationFault::{
-            AppKill, Chaos, LeaderKill, LostResponses, NetworkPartition, RollingRestart,
+            AppKill, Chaos, DiskFull, LeaderKill, LeaderPause, LostResponses, NetworkPartition,
+            RollingRestart,
         };
-        let mut mixed = vec![LeaderKill, RollingRestart, LostResponses];
+        let mut mixed = vec![LeaderKill, LeaderPause, RollingRestart, LostResponses];
+        mixed.extend(
+            self.spec
+                .engine
+                .has(Capability::Storage)
+                .then_some(DiskFull),
+        );
         mixed.extend((!self.spec.direct).then_some(NetworkPartition));
         let (mut random, mut life, mut records) = (StdRng::seed_from_u64(seed), FIRST_LIFE, 0);
         for fault in faults.iter().cycle() {
@@ -89,7 +100,7 @@ impl FaultDriver<'_> {
                 }
                 other => self.inject(*other, leader).await?,
             }
-            self.heal().await?;
+            self.handle.heal(HealScope::All).await?;
             self.hold(BETWEEN_FAULTS).await;
             records = self.handle.activity().await?.records;
         }
@@ -122,6 +133,16 @@ impl FaultDriver<'_> {
                 self.handle.act(NodeAction::Kill, leader, None).await?;
                 self.hold(DOWN).await;
             }
+            ApplicationFault::LeaderPause => {
+                self.handle.act(NodeAction::Pause, leader, None).await?;
+                self.hold(BROKEN).await;
+            }
+            ApplicationFault::DiskFull => {
+                self.handle
+                    .inject(Fault::Disk(node, DiskFault::Full), None)
+                    .await?;
+                self.hold(BROKEN).await;
+            }
             ApplicationFault::RollingRestart => {
                 for node in self
                     .spec
@@ -138,7 +159,7 @@ impl FaultDriver<'_> {
                 let others = self.spec.node_ids().filter(|other| *other != node);
                 let sides = vec![BTreeSet::from([node]), others.collect()];
                 self.handle
-                    .break_links(Fault::Partition(sides), None)
+                    .inject(Fault::Link(LinkFault::Partition(sides)), None)
                     .await?;
                 // Half of another engine's limit is enough for its usual failover.
                 let election = self
@@ -157,32 +178,21 @@ impl FaultDriver<'_> {
                 self.hold(LONG_OUTAGE).await;
             }
             ApplicationFault::LostResponses => {
-                let filter = RequestFilter {
-                    api: FaultApi::Produce,
-                    topic: None,
-                    count: Some(1),
-                };
-                let fault = ClientFault {
-                    client: None,
-                    nodes: None,
-                    effect: ClientEffect::LoseResponse(filter),
-                };
-                self.handle.break_client_links(fault, Some(BROKEN)).await?;
-                while !self.handle.status().await?.faults.is_empty()
+                let fault = Fault::Client(ClientFault::lose_produce_responses(None, 1));
+                let id = self.handle.inject(fault, Some(BROKEN)).await?.id;
+                while self
+                    .handle
+                    .nodes()
+                    .await?
+                    .faults
+                    .iter()
+                    .any(|active| active.id == id)
                     && self.hold(10 * POLL_EVERY).await
                 {}
             }
             ApplicationFault::Chaos | ApplicationFault::AppKill => {
                 unreachable!("`run` handles these")
             }
-        }
-        Ok(())
-    }
-
-    async fn heal(&self) -> Result<(), ControlError> {
-        self.handle.heal().await?;
-        for action in [NodeAction::Resume, NodeAction::Start] {
-            self.handle.act(action, Selector::All, None).await?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use super::report::{ClientSummary, Finding, FindingKind, several, when};
 use super::topics::Topics;
 use crate::client::ErrorCode;
 use crate::scenarios::history::millis;
+use crate::supervisor::Fault;
 use crate::supervisor::traffic::{BatchResult, IncidentKind, Partition, SentBatch, Traffic};
 
 /// A client that is killed within this time after a failure may have been about to retry. Clients
@@ -211,7 +212,11 @@ impl<'a> ProducerCheck<'a> {
     }
 
     fn was_killed_after(&self, batch: &SentBatch) -> bool {
-        let mut kills = self.traffic.faults.iter().filter(|it| it.kills_application);
+        let mut kills = self
+            .traffic
+            .faults
+            .iter()
+            .filter(|period| period.fault == Fault::ApplicationKill);
         let kill =
             kills.find(|kill| (batch.sent..batch.ended + RETRY_WITHIN).contains(&kill.began));
         // A client that goes on with other records has given up. Without idempotence they may overtake a retry.

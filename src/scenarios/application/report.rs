@@ -133,7 +133,7 @@ impl Finding {
             | MissingOutput
             | RepeatedOutput
             | StuckGroup => Severity::Error,
-            NoTraffic | Undecided => Severity::Unknown,
+            FindingKind::NoFault | NoTraffic | Undecided => Severity::Unknown,
             _ => Severity::Warning,
         };
         Self {
@@ -213,7 +213,7 @@ impl ClientSummary {
                 .iter()
                 .filter(|it| it.began.abs_diff(fault.began) < AT_ONCE);
             let name = together
-                .map(|it| it.name.as_str())
+                .map(|it| it.fault.to_string())
                 .collect::<Vec<_>>()
                 .join(" and ");
             let (seconds, cluster) = (ms / 1e3, cluster.unwrap_or_default());
@@ -270,7 +270,7 @@ impl ApplicationReport {
         let first = faults
             .iter()
             .take(EXAMPLES)
-            .map(|it| format!("{} at {}", it.name, moment(it.began)));
+            .map(|it| format!("{} at {}", it.fault, moment(it.began)));
         let more = (faults.len() > EXAMPLES).then(|| format!("{} more", faults.len() - EXAMPLES));
         let faults = first
             .chain(more)
@@ -302,7 +302,7 @@ pub fn when(traffic: &Traffic, at: Duration) -> String {
             } else {
                 "during"
             };
-            format!(", {word} {}", fault.name)
+            format!(", {word} {}", fault.fault)
         });
     format!("at {}{}", moment(at), fault.unwrap_or_default())
 }

@@ -330,7 +330,7 @@ impl<'a> RecordTimes<'a> {
             .faults
             .iter()
             .find(|it| it.ended.is_none_or(|ended| ended >= commit.at));
-        let fault = fault.map(|it| format!(", {} at {}", it.name, moment(it.began)));
+        let fault = fault.map(|it| format!(", {} at {}", it.fault, moment(it.began)));
         format!(
             "{fetched}, committed at {}{}",
             moment(commit.at),

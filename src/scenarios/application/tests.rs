@@ -9,6 +9,8 @@ use crate::scenarios::checker::Conclusion;
 use crate::scenarios::report::application_html;
 use crate::supervisor::traffic::*;
 
+const KILL: Fault = Fault::Process(NodeId(1), ProcessFault::Kill);
+
 /// One client in one group. Each event takes a second.
 struct Run {
     traffic: Traffic,
@@ -157,14 +159,14 @@ impl Run {
         self.after(1)
     }
 
-    fn fault(mut self, name: &str) -> Self {
+    fn fault(mut self, fault: Fault) -> Self {
         let began = self.traffic.now;
         self.traffic.faults.push(FaultPeriod {
-            name: name.into(),
+            id: FaultId(1),
+            fault,
             began,
             ended: Some(began),
             election: None,
-            kills_application: name == "app-kill",
         });
         self
     }
@@ -205,13 +207,13 @@ fn a_killed_client_cannot_retry() {
         .last(|it| (it.timestamp_ms, it.sent) = (1, Duration::from_millis(1)));
     goes_on
         .with(|it| it.traffic.now /= 2)
-        .fault("app-kill")
+        .fault(Fault::ApplicationKill)
         .finds(&[Unacked]);
-    run().failed("a").fault("app-kill").finds(&[]);
+    run().failed("a").fault(Fault::ApplicationKill).finds(&[]);
     run()
         .failed("a")
         .after(5)
-        .fault("app-kill")
+        .fault(Fault::ApplicationKill)
         .finds(&[Unacked]);
 }
 
@@ -270,10 +272,8 @@ fn options_decide_what_is_an_error() {
 fn missing_evidence_is_named() {
     assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
     run().acked("a").expect("in -> out").finds(&[Undecided]);
-    run()
-        .acked("a")
-        .with(|it| it.options.needs_faults = true)
-        .finds(&[NoFault]);
+    let unharmed = run().acked("a").with(|run| run.options.needs_faults = true);
+    assert_eq!(unharmed.finds(&[NoFault]).conclusion(), Conclusion::Unknown);
 }
 
 #[test]
@@ -296,9 +296,9 @@ fn a_group_fetches_each_offset_once() {
 #[test]
 fn a_group_with_lag_must_fetch_after_a_fault() {
     let left = |at| [("billing".into(), Duration::from_secs(at))].into();
-    let at = |offset| run().stored("in", "ab").fetched(0, offset).fault("kill");
+    let at = |offset| run().stored("in", "ab").fetched(0, offset).fault(KILL);
     at(1).after(30).finds(&[StuckGroup]);
-    at(1).after(20).fault("kill").after(20).finds(&[StuckGroup]);
+    at(1).after(20).fault(KILL).after(20).finds(&[StuckGroup]);
     at(1).after(29).finds(&[]);
     at(2).after(30).finds(&[]);
     at(1)
@@ -320,7 +320,7 @@ fn each_input_needs_its_output_before_its_commit() {
     let report = with("in -> out")
         .committed(2)
         .acked("a")
-        .fault("app-kill")
+        .fault(Fault::ApplicationKill)
         .finds(&[MissingOutput, EarlyCommit]);
     let story = "fetched by <app> at 0.00 s, committed at 1.00 s, app-kill at 3.00 s";
     assert_eq!(
@@ -356,7 +356,7 @@ fn a_side_names_a_topic_and_a_json_field() {
 #[test]
 fn an_idle_producer_has_no_outage() {
     let outage = |created_ms| {
-        let run = run().acked("a").fault("kill").after(9).acked("b");
+        let run = run().acked("a").fault(KILL).after(9).acked("b");
         run.last(|it| it.timestamp_ms = created_ms).report().clients[0].outage_ms
     };
     assert_eq!((outage(1_000), outage(10_000)), (Some(9_000.0), None));
@@ -411,7 +411,7 @@ fn unfinished_work_and_removed_records_are_no_errors() {
     let retrying =
         |it: &mut Run| (it.traffic.faults[0].ended, it.traffic.open_connections) = (None, 1);
     run()
-        .fault("kill")
+        .fault(KILL)
         .failed("a")
         .with(retrying)
         .finds(&[Undecided]);

@@ -11,9 +11,9 @@ use super::{SMALL_SEGMENTS, load_orders};
 use crate::model::{Capability, NodeId};
 use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
-use crate::scenarios::nemesis::FileClass;
 use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+use crate::supervisor::{DiskFault, Fault, FileClass};
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill, FaultKind::Stop, FaultKind::DiskDamage],
@@ -64,7 +64,9 @@ async fn damage(
         FileClass::Wal | FileClass::Checkpoint => nemesis.kill(&[node]).await?,
         FileClass::Segment | FileClass::Rows | FileClass::State => nemesis.stop(&[node]).await?,
     };
-    let damage = nemesis.damage_disk(node, class, seed).await?;
+    let damage = nemesis
+        .inject(Fault::Disk(node, DiskFault::Damage { class, seed }))
+        .await?;
     run.end(down).await?;
     run.all_complete().await?;
     run.end(damage).await

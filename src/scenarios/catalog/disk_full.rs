@@ -9,6 +9,7 @@ use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
 use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+use crate::supervisor::{DiskFault, Fault};
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::DiskFull],
@@ -21,21 +22,19 @@ pub const SCENARIO: Scenario = Scenario {
     )
 };
 
-/// Size limit of the node's data directory, in bytes. The write-ahead log in it is already larger,
-/// so the limit acts at once.
-const QUOTA: u64 = 1 << 20;
-
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
     run.step("filling the leader's disk");
     let full = run.leader(TopicPartition(orders.number, 0)).await?;
     run.phase(Phase::During, true);
-    let quota = run.nemesis()?.fill_disk(full, QUOTA)?;
+    let quota = run
+        .nemesis()?
+        .inject(Fault::Disk(full, DiskFault::Full))
+        .await?;
     run.replaced(&orders, &[full]).await?;
     run.falls_behind(full, &orders).await?;
-    let proof = format!("{full} leads no partition and is in no ISR");
-    run.nemesis()?.proven(quota, proof);
+
     run.acks("load on the others").await?;
 
     run.end(quota).await?;

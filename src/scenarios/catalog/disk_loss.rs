@@ -10,9 +10,10 @@ use std::time::Duration;
 use super::load_orders;
 use crate::model::{Capability, NodeId};
 use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultId, FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::scenarios::history::{FaultKind, FaultNumber, MinimumEvidence, Phase, TopicPartition};
 use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::{LoadProfile, LoadTopic};
+use crate::supervisor::{DiskFault, Fault};
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill, FaultKind::DiskLoss, FaultKind::Slow],
@@ -112,13 +113,17 @@ async fn parts(run: &ScenarioRun, orders: &LoadTopic) -> Result<NodeRoles, Scena
 async fn restart_without_a_disk(
     run: &mut ScenarioRun,
     parts: &NodeRoles,
-    early: FaultId,
-) -> Result<Vec<FaultId>, ScenarioError> {
+    early: FaultNumber,
+) -> Result<Vec<FaultNumber>, ScenarioError> {
     run.step("restarting all nodes, one without its data");
     let nemesis = run.nemesis()?;
     let running = [&parts.complete[..], &[parts.lost]].concat();
     let late = nemesis.kill(&running).await?;
-    let mut broken = vec![nemesis.lose_disk(parts.lost).await?];
+    let mut broken = vec![
+        nemesis
+            .inject(Fault::Disk(parts.lost, DiskFault::Loss))
+            .await?,
+    ];
     for complete in &parts.complete {
         for behind in &parts.behind {
             broken.push(nemesis.slow(*complete, *behind, FAR).await?);

@@ -9,7 +9,8 @@ use super::load_orders;
 use crate::model::{NodeId, defaults};
 use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{
-    FaultId, FaultKind, History, Micros, MinimumEvidence, NodeChange, Phase, TopicPartition, millis,
+    FaultKind, FaultNumber, History, Micros, MinimumEvidence, NodeChange, Phase, TopicPartition,
+    millis,
 };
 use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
@@ -59,7 +60,7 @@ fn look<T>(run: &ScenarioRun, look: impl FnOnce(&History) -> Option<T>) -> Resul
 }
 
 /// Returns the time of SIGTERM, the time of the exit and the exit status.
-fn end_of(history: &History, stop: FaultId, node: NodeId) -> Option<(Micros, Micros, String)> {
+fn end_of(history: &History, stop: FaultNumber, node: NodeId) -> Option<(Micros, Micros, String)> {
     let mut faults = history.faults.iter();
     let signalled = faults.find(|fault| fault.began.fault == stop)?.began.at;
     let mut events = history.nodes.iter();
@@ -75,7 +76,7 @@ fn exit_code(run: &ScenarioRun) -> i32 {
     run.plan.engine.file().map_or(0, |file| file.stop.exit_code)
 }
 
-fn ended_well(run: &ScenarioRun, stop: FaultId, node: NodeId) -> Result<(), String> {
+fn ended_well(run: &ScenarioRun, stop: FaultNumber, node: NodeId) -> Result<(), String> {
     let (signalled, ended, status) = look(run, |history| end_of(history, stop, node))?;
     let took = ended.since(signalled);
     let is_clean = format!("{status} ").starts_with(&format!("exit code {} ", exit_code(run)));
@@ -88,7 +89,7 @@ fn ended_well(run: &ScenarioRun, stop: FaultId, node: NodeId) -> Result<(), Stri
 /// Checks that another node was named as leader, or acked a write, before the old leader exited.
 fn handed_over(
     run: &ScenarioRun,
-    stop: FaultId,
+    stop: FaultNumber,
     (old, partition): (NodeId, TopicPartition),
 ) -> Result<(), String> {
     let (signalled, ended, _) = look(run, |history| end_of(history, stop, old))?;

@@ -6,6 +6,7 @@ pub mod clean_startup;
 pub mod disk_damage;
 pub mod disk_full;
 pub mod disk_loss;
+pub mod lost_responses;
 
 pub mod graceful_shutdown;
 pub mod leader_failover;
@@ -41,6 +42,7 @@ pub const ALL: &[Scenario] = &[
     quorum_loss::SCENARIO,
     search_after_failover::SCENARIO,
     transactions::SCENARIO,
+    lost_responses::SCENARIO,
     disk_loss::SCENARIO,
     disk_damage::SCENARIO,
     power_loss::SCENARIO,

@@ -13,6 +13,7 @@ use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
 use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
+use crate::supervisor::ControlError;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Stop, FaultKind::Kill, FaultKind::PowerLoss],
@@ -33,7 +34,10 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let nodes = run.nodes();
     run.step("restarting all nodes, to record what they sync");
     let stop = run.nemesis()?.stop(&nodes).await?;
-    run.nemesis()?.record_syncs(&nodes)?;
+    for node in &nodes {
+        let recorded = run.nemesis()?.handle()?.dir().record_syncs(*node);
+        recorded.map_err(|error| ControlError::of_disk(*node, &error))?;
+    }
     run.end(stop).await?;
 
     let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
@@ -42,7 +46,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     for _ in 0..CUTS {
         run.step("cutting the power of all nodes");
         let kill = run.nemesis()?.kill(&nodes).await?;
-        let cut = run.nemesis()?.cut_power(&nodes, rng.random())?;
+        let cut = run.nemesis()?.cut_power(&nodes, rng.random()).await?;
         run.end(kill).await?;
         run.end(cut).await?;
         run.in_sync(&orders.name, orders.partitions).await?;

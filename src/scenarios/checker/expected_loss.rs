@@ -66,8 +66,8 @@ mod tests {
     use crate::scenarios::checker::check_history;
     use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, NODES};
     use crate::scenarios::history::{
-        EnginePromises, Event, FaultBegan, FaultId, FaultKind, FaultProven, InapplicableInvariant,
-        Micros, PhaseMark,
+        EnginePromises, Event, FaultBegan, FaultKind, FaultNumber, FaultProven,
+        InapplicableInvariant, Micros, PhaseMark,
     };
 
     /// Value 2 is acked and lost, and value 3 gets its offset.
@@ -79,14 +79,14 @@ mod tests {
         history
             .event(Event::FaultBegan(FaultBegan {
                 at: Micros(25),
-                fault: FaultId(1),
+                fault: FaultNumber(1),
                 kind: FaultKind::Kill,
                 nodes: NODES[..1].to_vec(),
                 edges: Vec::new(),
             }))
             .event(Event::FaultProven(FaultProven {
                 at: Micros(26),
-                fault: FaultId(1),
+                fault: FaultNumber(1),
                 proof: String::new(),
             }))
     }

@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::Micros;
 use crate::model::NodeId;
 
-/// The number of a fault within its history.
+/// The number of a fault within its history. One entry may stand for several of the supervisor's faults, such as
+/// the kills of all nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct FaultId(pub u32);
+pub struct FaultNumber(pub u32);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -33,6 +34,8 @@ pub enum FaultKind {
     PowerLoss,
     /// Stops the data directory of a running node from growing.
     DiskFull,
+    /// Delays, drops or fails the requests of clients, or their responses.
+    Client,
 }
 
 impl fmt::Display for FaultKind {
@@ -47,6 +50,7 @@ impl fmt::Display for FaultKind {
             Self::DiskDamage => "disk-damage",
             Self::PowerLoss => "power-loss",
             Self::DiskFull => "disk-full",
+            Self::Client => "client",
         })
     }
 }
@@ -55,7 +59,7 @@ impl fmt::Display for FaultKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultBegan {
     pub at: Micros,
-    pub fault: FaultId,
+    pub fault: FaultNumber,
     pub kind: FaultKind,
     /// The affected nodes.
     #[serde(default)]
@@ -70,7 +74,7 @@ pub struct FaultBegan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultProven {
     pub at: Micros,
-    pub fault: FaultId,
+    pub fault: FaultNumber,
     pub proof: String,
 }
 
@@ -78,25 +82,25 @@ pub struct FaultProven {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultEnded {
     pub at: Micros,
-    pub fault: FaultId,
+    pub fault: FaultNumber,
 }
 
 /// A fault with its proof and its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fault {
+pub struct RecordedFault {
     pub began: FaultBegan,
     pub proven: Option<FaultProven>,
     pub ended: Option<Micros>,
 }
 
-impl Fault {
+impl RecordedFault {
     /// Whether the fault was active at some time between `from` and `to`.
     pub fn overlaps(&self, from: Micros, to: Micros) -> bool {
         self.began.at <= to && self.ended.is_none_or(|ended| ended >= from)
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for RecordedFault {
     /// For example `kill node-1` or `cut node-1..node-2 node-2..node-1`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.began.kind)?;

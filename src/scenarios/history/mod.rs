@@ -37,7 +37,7 @@ pub use event::{
     Micros, Milestone, NO_EPOCH, NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark,
     ScenarioEnd, Topic, TopicDeleted, TopicPartition, TopicSeen, millis,
 };
-pub use fault::{Fault, FaultBegan, FaultEnded, FaultId, FaultKind, FaultProven};
+pub use fault::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, RecordedFault};
 pub use file::{HistoryError, Recording, RecordingError, read_history};
 pub use header::{
     EnginePromises, Header, InapplicableInvariant, LEAST_ACKS, MinimumEvidence, VERSION,
@@ -80,7 +80,7 @@ pub struct History {
     pub log_ends: Vec<LogEnd>,
     /// Responses to ListOffsets.
     pub listed_ends: Vec<LogEnd>,
-    pub faults: Vec<Fault>,
+    pub faults: Vec<RecordedFault>,
     /// Starts, ready reports and exits of the node processes.
     pub nodes: Vec<NodeEvent>,
     pub phases: Vec<PhaseMark>,
@@ -132,7 +132,7 @@ impl History {
             Event::Metadata(seen) => self.metadata.push(seen),
             Event::LogEnd(end) => self.log_ends.push(end),
             Event::ListedEnd(end) => self.listed_ends.push(end),
-            Event::FaultBegan(began) => self.faults.push(Fault {
+            Event::FaultBegan(began) => self.faults.push(RecordedFault {
                 began,
                 proven: None,
                 ended: None,
@@ -219,7 +219,7 @@ impl History {
         self.healed.is_some_and(|healed| sent >= healed)
     }
 
-    fn fault_mut(&mut self, fault: FaultId) -> &mut Fault {
+    fn fault_mut(&mut self, fault: FaultNumber) -> &mut RecordedFault {
         let mut faults = self.faults.iter_mut();
         let known = faults.rfind(|known| known.began.fault == fault);
         known.expect("an event of an unknown fault was rejected")

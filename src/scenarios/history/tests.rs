@@ -162,7 +162,7 @@ fn metadata(at: Micros) -> Event {
 
 fn course() -> Vec<Event> {
     let at = Micros(10);
-    let fault = FaultId(1);
+    let fault = FaultNumber(1);
     vec![
         Event::Node(NodeEvent {
             at,

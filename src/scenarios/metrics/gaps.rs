@@ -13,8 +13,9 @@ use std::time::Duration;
 use super::Interval;
 use super::leadership::{stops, without_majority};
 use crate::scenarios::history::{
-    ClientId, ClientSpan, Commit, CommitOutcome, Fault, FaultKind, History, LoadClient, Micros,
-    NodeChange, ProduceAttempt, Read, Records, TopicPartition, TransactionOutcome, ValueId,
+    ClientId, ClientSpan, Commit, CommitOutcome, FaultKind, History, LoadClient, Micros,
+    NodeChange, ProduceAttempt, Read, RecordedFault, Records, TopicPartition, TransactionOutcome,
+    ValueId,
 };
 
 /// How the cluster served one client in one partition.
@@ -257,7 +258,7 @@ fn excused(history: &History, span: &ClientSpan) -> Vec<Range<Micros>> {
 }
 
 /// When the node that a client reads is back. A new process opens its Kafka port only when it is ready.
-fn back_at(history: &History, client: LoadClient, fault: &Fault) -> Micros {
+fn back_at(history: &History, client: LoadClient, fault: &RecordedFault) -> Micros {
     let ended = fault.ended.unwrap_or(Micros::MAX);
     let mut later = history
         .nodes
@@ -276,7 +277,7 @@ pub fn is_down(history: &History, client: LoadClient) -> bool {
     stops_of(history, client).any(|fault| fault.ended.is_none())
 }
 
-fn stops_of(history: &History, client: LoadClient) -> impl Iterator<Item = &Fault> {
+fn stops_of(history: &History, client: LoadClient) -> impl Iterator<Item = &RecordedFault> {
     let faults = history.faults.iter();
     faults.filter(
         move |fault| matches!(client, LoadClient::ReadCommitted(node) if stops(fault, node)),

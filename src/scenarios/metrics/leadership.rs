@@ -10,11 +10,13 @@ use std::ops::Range;
 
 use super::Interval;
 use crate::model::NodeId;
-use crate::scenarios::history::{Fault, FaultKind, History, Micros, NodeChange, TopicPartition};
+use crate::scenarios::history::{
+    FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition,
+};
 
 #[derive(Debug)]
 pub struct LeaderLoss<'a> {
-    fault: &'a Fault,
+    fault: &'a RecordedFault,
     pub partition: TopicPartition,
     /// The leader before the fault.
     old: Leader,
@@ -108,7 +110,7 @@ impl LeaderLoss<'_> {
         let until = replaced.map(|measured| measured.to).min();
         let until = until.unwrap_or(Micros(u64::MAX));
         let faults = history.faults.iter();
-        let active: Vec<&Fault> = faults
+        let active: Vec<&RecordedFault> = faults
             .filter(|fault| fault.overlaps(self.began(), until))
             .collect();
         let groups = connected(history, &active);
@@ -154,7 +156,7 @@ fn leader_at(
 
 /// Returns the groups of running nodes that remain when all `faults` are active at the same time.
 /// Within a group all nodes are connected in both directions, directly or through others.
-fn connected(history: &History, faults: &[&Fault]) -> Vec<Vec<NodeId>> {
+fn connected(history: &History, faults: &[&RecordedFault]) -> Vec<Vec<NodeId>> {
     let is_down = |node: &NodeId| faults.iter().any(|fault| stops(fault, *node));
     let is_cut = |a, b| faults.iter().any(|fault| cuts(fault, a, b));
     let nodes = history.header.nodes.iter().copied();
@@ -186,14 +188,14 @@ fn majority<'a>(groups: &'a [Vec<NodeId>], replicas: &[NodeId]) -> Option<&'a [N
 
 /// The times in which faults left no connected majority of these replicas running.
 pub fn without_majority(history: &History, replicas: &[NodeId]) -> Vec<Range<Micros>> {
-    let active = |fault: &Fault| fault.began.at..fault.ended.unwrap_or(Micros::MAX);
+    let active = |fault: &RecordedFault| fault.began.at..fault.ended.unwrap_or(Micros::MAX);
     let changes = history.faults.iter().map(active);
     let mut changes: Vec<Micros> = changes.flat_map(|time| [time.start, time.end]).collect();
     changes.sort_unstable();
     let periods = changes.windows(2).map(|pair| pair[0]..pair[1]);
     let without = periods.filter(|period| {
         let faults = history.faults.iter();
-        let faults: Vec<&Fault> = faults
+        let faults: Vec<&RecordedFault> = faults
             .filter(|fault| active(fault).contains(&period.start))
             .collect();
         majority(&connected(history, &faults), replicas).is_none()
@@ -202,7 +204,7 @@ pub fn without_majority(history: &History, replicas: &[NodeId]) -> Vec<Range<Mic
 }
 
 /// Whether a fault keeps a node from running.
-pub fn stops(fault: &Fault, node: NodeId) -> bool {
+pub fn stops(fault: &RecordedFault, node: NodeId) -> bool {
     let stops = matches!(
         fault.began.kind,
         FaultKind::Kill | FaultKind::Stop | FaultKind::Pause | FaultKind::PowerLoss
@@ -211,7 +213,7 @@ pub fn stops(fault: &Fault, node: NodeId) -> bool {
 }
 
 /// Whether traffic is dropped between two nodes in at least one direction.
-fn cuts(fault: &Fault, a: NodeId, b: NodeId) -> bool {
+fn cuts(fault: &RecordedFault, a: NodeId, b: NodeId) -> bool {
     let edges = &fault.began.edges;
     fault.began.kind == FaultKind::Cut && (edges.contains(&(a, b)) || edges.contains(&(b, a)))
 }

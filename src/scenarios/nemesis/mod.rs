@@ -1,41 +1,29 @@
-//! Injects faults into a cluster, proves that they are active, and reverts them. "Nemesis" is
+//! Requests the faults of a scenario, and writes their start, proof and end to its history. "Nemesis" is
 //! Jepsen's name for this.
 //!
-//! The history gets an event when a fault begins, when it is proven and when it ends. Faults are
-//! injected through the supervisor, which owns the processes and the links. Proofs come from the
-//! operating system and from probes.
+//! The supervisor injects and proves the faults. A cluster without one needs `--fault-commands`.
 
 mod commands;
-mod disk;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use nix::errno::Errno;
-use nix::sys::signal::kill;
-use nix::unistd::Pid;
-
-use super::error::{ScenarioError, until};
-use super::history::{Event, FaultBegan, FaultEnded, FaultId, FaultKind, FaultProven, Micros};
-use super::workload::{Leaders, Recorder, RunContext};
+use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
+use super::workload::RunContext;
 use crate::model::NodeId;
-use crate::platform::ProcessInfo;
+use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::history::Event;
 use crate::supervisor::{
-    ClusterHandle, ClusterStatus, Fault, NodeAction, NodeState, NodeView, Selector,
+    ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId, HealScope, LinkFault,
+    NodeAction, ProcessFault, Selector,
 };
 
 pub use commands::{FaultCommands, RemoteNodes};
-pub use disk::{FileClass, has_all_classes};
 
-/// A probe without an answer in this time proves that the link is blocked; working links answer in
-/// a few ms.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(60);
 /// Time limit for a probe over a link that should work, on a busy machine.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Longest wait for the proof of a fault, on a busy machine. Normally a signal takes effect within
-/// microseconds.
-const PROOF_WITHIN: Duration = Duration::from_secs(3);
+/// Longest wait until a node has a new process, on a busy machine.
+const SPAWNED_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub enum Injector {
@@ -43,23 +31,24 @@ pub enum Injector {
     Commands(RemoteNodes),
 }
 
+/// Each method that injects a fault returns when it is proven, and fails if the cluster cannot have that
+/// fault or it has no effect.
 #[derive(Debug)]
 pub struct Nemesis {
     injector: Injector,
-    recorder: Recorder,
-    leaders: Leaders,
+    context: RunContext,
     lasting: Option<Duration>,
-    active: BTreeMap<FaultId, ActiveFault>,
+    active: BTreeMap<FaultNumber, BegunFault>,
 }
 
 #[derive(Debug, Clone)]
-struct ActiveFault {
+struct BegunFault {
     began: FaultBegan,
-    /// The request with which the supervisor broke the links; `None` for other kinds of faults.
-    links: Option<Fault>,
+    /// Known once the supervisor has responded.
+    id: Option<FaultId>,
 }
 
-impl ActiveFault {
+impl BegunFault {
     /// Whether a probe from one node to another may get no answer because of this fault.
     fn touches(&self, (from, to): (NodeId, NodeId)) -> bool {
         let FaultBegan { nodes, edges, .. } = &self.began;
@@ -73,27 +62,19 @@ impl ActiveFault {
     }
 }
 
-/// When the injection of a signal ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum WaitFor {
-    Proof,
-    /// If the signal hits the metadata leader, also until another node leads.
-    NewLeader,
-}
-
 impl Nemesis {
     /// With `lasting`, the supervisor ends every fault after that time at the latest, so that a
     /// killed scenario leaves none behind.
     pub fn new(injector: Injector, context: &RunContext, lasting: Option<Duration>) -> Self {
         Self {
             injector,
-            recorder: context.recorder.clone(),
-            leaders: context.leaders.clone(),
+            context: context.clone(),
             lasting,
             active: BTreeMap::new(),
         }
     }
 
+    /// Fails for a cluster without a supervisor.
     pub fn handle(&self) -> Result<&ClusterHandle, ScenarioError> {
         match &self.injector {
             Injector::Supervisor(handle) => Ok(handle),
@@ -103,283 +84,278 @@ impl Nemesis {
         }
     }
 
-    /// Sends SIGKILL. The fault is proven when the processes are gone.
-    pub async fn kill(&mut self, nodes: &[NodeId]) -> Result<FaultId, ScenarioError> {
-        self.signal(FaultKind::Kill, nodes, WaitFor::NewLeader)
-            .await
+    /// Injects any fault. Does not wait for a new leader, which other faults may prevent for seconds.
+    pub async fn inject(&mut self, fault: Fault) -> Result<FaultNumber, ScenarioError> {
+        let number = match &fault {
+            Fault::Process(node, fault) => self.begin((*fault).into(), &[*node], Vec::new()),
+            Fault::Disk(node, fault) => self.begin((*fault).into(), &[*node], Vec::new()),
+            Fault::Link(slow @ LinkFault::Slow { .. }) => {
+                self.begin(FaultKind::Slow, &[], self.edges(slow))
+            }
+            Fault::Link(cut) => self.begin(FaultKind::Cut, &[], self.edges(cut)),
+            Fault::Client(_) | Fault::ApplicationKill => {
+                self.begin(FaultKind::Client, &[], Vec::new())
+            }
+        };
+        let injected = self.handle()?.inject(fault.clone(), self.lasting).await?;
+        self.active
+            .entry(number)
+            .and_modify(|active| active.id = Some(injected.id));
+        if let Some(proof) = injected.proof {
+            self.proven(number, proof);
+        }
+        if let Fault::Process(node, fault) = fault {
+            self.note_exits(fault, &[node]);
+        }
+        Ok(number)
     }
 
-    /// Sends SIGTERM. The fault is proven when the processes are gone.
-    pub async fn stop(&mut self, nodes: &[NodeId]) -> Result<FaultId, ScenarioError> {
-        self.signal(FaultKind::Stop, nodes, WaitFor::NewLeader)
-            .await
+    /// Sends SIGKILL to nodes at the same moment. If one is the metadata leader, waits for a new one.
+    pub async fn kill(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
+        self.signal(ProcessFault::Kill, nodes).await
     }
 
-    /// Sends SIGSTOP. The fault is proven when the processes are in state T (stopped).
-    pub async fn pause(&mut self, nodes: &[NodeId]) -> Result<FaultId, ScenarioError> {
-        self.signal(FaultKind::Pause, nodes, WaitFor::NewLeader)
-            .await
+    /// [`Self::kill`] with SIGTERM.
+    pub async fn stop(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
+        self.signal(ProcessFault::Stop, nodes).await
     }
 
-    /// Kills or pauses a node without waiting for a new leader, which other faults may prevent for seconds.
-    pub async fn begin_early(
-        &mut self,
-        kind: FaultKind,
-        node: NodeId,
-    ) -> Result<FaultId, ScenarioError> {
-        self.signal(kind, &[node], WaitFor::Proof).await
+    /// [`Self::kill`] with SIGSTOP.
+    pub async fn pause(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
+        self.signal(ProcessFault::Pause, nodes).await
     }
 
-    /// Kills, stops or pauses nodes, and proves it.
     async fn signal(
         &mut self,
-        kind: FaultKind,
+        fault: ProcessFault,
         nodes: &[NodeId],
-        wait_for: WaitFor,
-    ) -> Result<FaultId, ScenarioError> {
+    ) -> Result<FaultNumber, ScenarioError> {
         if let Injector::Commands(remote) = &self.injector {
             let remote = remote.clone();
             let connections = remote.connect(nodes).await?;
-            let fault = self.begin(kind, nodes);
-            self.proven(fault, remote.inject(kind, &connections).await?);
-            return Ok(fault);
+            let number = self.begin(fault.into(), nodes, Vec::new());
+            self.proven(number, remote.inject(fault.into(), &connections).await?);
+            return Ok(number);
         }
-        let before = self.handle()?.nodes().await?;
-        let fault = self.begin(kind, nodes);
-        let action = match kind {
-            FaultKind::Pause => NodeAction::Pause,
-            FaultKind::Stop => NodeAction::Stop,
-            _ => NodeAction::Kill,
-        };
-        let proof = if kind == FaultKind::Pause {
-            paused
-        } else {
-            gone
-        };
-        let mut proven = pin!(self.prove(fault, nodes, &before, proof));
-        tokio::select! {
-            acted = self.act(action, nodes) => {
-                acted?;
-                proven.await?;
-            }
-            result = &mut proven, if wait_for == WaitFor::Proof => result?,
-        }
-        // Not for a node on another machine, which may be back already, and lead again.
-        if kind != FaultKind::Pause {
-            for node in nodes {
-                self.leaders.exited(*node);
-            }
-        }
-        Ok(fault)
-    }
-
-    /// Partitions the cluster into two sides. The fault is proven when probes of all links between
-    /// the sides get no answer.
-    pub async fn partition(&mut self, sides: [&[NodeId]; 2]) -> Result<FaultId, ScenarioError> {
-        let groups = sides.map(|side| side.iter().copied().collect::<BTreeSet<_>>());
-        let partition = Fault::Partition(groups.to_vec());
-        let edges = edges(sides);
-        self.links_answer(&edges, "links carry bytes before the cut")
+        let number = self.begin(fault.into(), nodes, Vec::new());
+        let acted = self
+            .handle()?
+            .act(
+                fault.action(),
+                Selector::Nodes(nodes.to_vec()),
+                self.lasting,
+            )
             .await?;
-        self.break_links(FaultKind::Cut, partition, edges).await
+        let proofs: Vec<String> = acted
+            .faults
+            .into_iter()
+            .filter_map(|fault| fault.proof)
+            .collect();
+        if proofs.len() < nodes.len() {
+            let error = ControlError::new(
+                ControlErrorCode::NotReady,
+                format!("cannot {} all nodes", fault.action()),
+            );
+            return Err(acted
+                .warnings
+                .into_iter()
+                .fold(error, ControlError::fact)
+                .into());
+        }
+        self.proven(number, proofs.join("; "));
+        self.note_exits(fault, nodes);
+        Ok(number)
     }
 
-    /// Drops all traffic from one node to another. The fault is proven when a probe in that
-    /// direction gets no answer.
-    pub async fn cut(&mut self, from: NodeId, to: NodeId) -> Result<FaultId, ScenarioError> {
-        let cut = Fault::Cut { from, to };
-        self.break_links(FaultKind::Cut, cut, vec![(from, to)])
-            .await
+    /// Not for a node on another machine, which may be back already, and lead again.
+    fn note_exits(&self, fault: ProcessFault, nodes: &[NodeId]) {
+        for node in nodes.iter().filter(|_| fault != ProcessFault::Pause) {
+            self.context.leaders.exited(*node);
+        }
     }
 
-    /// Delays all traffic between two nodes. The fault is proven when probes get no answer within
-    /// [`PROBE_TIMEOUT`]. Probe and answer are both delayed, so `delay` must be more than half of
-    /// that time.
+    /// Partitions the cluster into two sides, after it has checked that the links between them work.
+    pub async fn partition(&mut self, sides: [&[NodeId]; 2]) -> Result<FaultNumber, ScenarioError> {
+        let partition =
+            LinkFault::Partition(sides.map(|side| side.iter().copied().collect()).to_vec());
+        self.links_answer(&self.edges(&partition), "links carry bytes before the cut")
+            .await?;
+        self.inject(Fault::Link(partition)).await
+    }
+
+    /// Delays all traffic between two nodes, in each direction.
     pub async fn slow(
         &mut self,
         a: NodeId,
         b: NodeId,
         delay: Duration,
-    ) -> Result<FaultId, ScenarioError> {
-        let slow = Fault::Slow { a, b, delay };
-        self.break_links(FaultKind::Slow, slow, vec![(a, b), (b, a)])
+    ) -> Result<FaultNumber, ScenarioError> {
+        self.inject(Fault::Link(LinkFault::Slow { a, b, delay }))
             .await
     }
 
-    async fn break_links(
+    /// Makes killed nodes drop their unsynced data when they start again. End this fault only after
+    /// that start, because its end checks whether the nodes have dropped the data.
+    pub async fn cut_power(
         &mut self,
-        kind: FaultKind,
-        links: Fault,
-        edges: Vec<(NodeId, NodeId)>,
-    ) -> Result<FaultId, ScenarioError> {
-        let fault = self.begin_on(kind, &[], edges.clone(), Some(links.clone()));
-        self.handle()?.break_links(links, self.lasting).await?;
-        let proof = until("every broken link is blocked", PROOF_WITHIN, async || {
-            self.links_blocked(&edges).await
-        });
-        self.proven(fault, proof.await?);
-        Ok(fault)
+        nodes: &[NodeId],
+        seed: u64,
+    ) -> Result<FaultNumber, ScenarioError> {
+        let number = self.begin(FaultKind::PowerLoss, nodes, Vec::new());
+        for node in nodes {
+            let seed = seed.wrapping_add(node.0);
+            self.handle()?
+                .inject(Fault::Disk(*node, DiskFault::PowerLoss { seed }), None)
+                .await?;
+        }
+        Ok(number)
     }
 
-    /// Ends a fault, and waits until the affected nodes or links work again.
-    pub async fn end(&mut self, fault: FaultId) -> Result<(), ScenarioError> {
-        let Some(active) = self.active.get(&fault).cloned() else {
+    /// Waits until a client fault has hit as many requests as its count allows, which proves and ends it.
+    /// Fails if that takes longer than `within`.
+    pub async fn wait_until_used(
+        &mut self,
+        number: FaultNumber,
+        within: Duration,
+    ) -> Result<(), ScenarioError> {
+        let (handle, id) = (
+            self.handle()?,
+            self.active.get(&number).and_then(|active| active.id),
+        );
+        let used = until("the fault has hit its requests", within, async || {
+            let activity = handle.activity().await.map_err(|error| error.to_string())?;
+            let used = activity.used_fault.filter(|used| Some(*used) == id);
+            used.ok_or_else(|| String::from("the relays still wait for requests"))
+        });
+        used.await?;
+        self.proven(
+            number,
+            String::from("the relays have applied it to all of its requests"),
+        );
+        self.ended(number, self.context.recorder.now());
+        Ok(())
+    }
+
+    /// Ends a fault. Fails if the affected nodes or links do not work again in time.
+    pub async fn end(&mut self, number: FaultNumber) -> Result<(), ScenarioError> {
+        let Some(active) = self.active.get(&number).cloned() else {
             return Ok(());
         };
-        let at = self.recorder.now();
-        self.revert(&active.began).await?;
-        self.ended(fault, at);
+        let at = self.context.recorder.now();
+        self.revert(&active).await?;
+        self.ended(number, at);
+        let mut healed = active.began.edges;
+        healed.retain(|edge| !self.active.values().any(|other| other.touches(*edge)));
+        self.links_answer(&healed, "healed links carry bytes").await
+    }
+
+    /// Ends a fault without waiting until the affected nodes or links work again. Fails if a node gets no
+    /// new process.
+    pub async fn end_early(&mut self, number: FaultNumber) -> Result<(), ScenarioError> {
+        let Some(active) = self.active.get(&number).cloned() else {
+            return Ok(());
+        };
+        let at = self.context.recorder.now();
+        let starts = matches!(active.began.kind, FaultKind::Kill | FaultKind::Stop);
+        tokio::select! {
+            reverted = self.revert(&active) => reverted?,
+            running = self.running(&active.began.nodes), if starts => running?,
+        }
+        self.ended(number, at);
         Ok(())
     }
 
     /// Ends all active faults. Returns one message for each fault that cannot be ended.
     pub async fn heal_all(&mut self) -> Vec<String> {
         let mut failures = Vec::new();
-        for (fault, active) in self.active.clone() {
-            let at = self.recorder.now();
-            match self.revert(&active.began).await {
-                Ok(()) => self.ended(fault, at),
-                Err(error) => failures.push(error.to_string()),
-            }
+        for number in self.active.keys().copied().collect::<Vec<_>>() {
+            failures.extend(self.end(number).await.err().map(|error| error.to_string()));
         }
         failures
     }
 
-    async fn revert(&self, began: &FaultBegan) -> Result<(), ScenarioError> {
-        if let Injector::Commands(remote) = &self.injector {
-            return remote.undo(began.kind, &began.nodes).await;
-        }
+    async fn revert(&self, BegunFault { began, id }: &BegunFault) -> Result<(), ScenarioError> {
+        let handle = match &self.injector {
+            Injector::Commands(remote) => return remote.undo(began.kind, &began.nodes).await,
+            Injector::Supervisor(handle) => handle,
+        };
+        let nodes = Selector::Nodes(began.nodes.clone());
         match began.kind {
-            FaultKind::Kill | FaultKind::Stop => self.act(NodeAction::Start, &began.nodes).await,
-            FaultKind::Pause => self.act(NodeAction::Resume, &began.nodes).await,
-            FaultKind::Cut | FaultKind::Slow => {
-                self.heal_but(began.fault).await?;
-                let mut whole = began.edges.clone();
-                whole.retain(|edge| !self.others(began.fault).any(|other| other.touches(*edge)));
-                self.links_answer(&whole, "healed links carry bytes").await
+            FaultKind::Kill | FaultKind::Stop => {
+                drop(handle.act(NodeAction::Start, nodes, None).await?)
             }
+            FaultKind::Pause => drop(handle.act(NodeAction::Resume, nodes, None).await?),
+            // The id is unknown only if the run was interrupted during the injection.
+            FaultKind::Cut | FaultKind::Slow | FaultKind::Client | FaultKind::DiskFull => drop(
+                handle
+                    .heal(id.map_or(HealScope::Network, HealScope::One))
+                    .await?,
+            ),
             // There is nothing to revert, because the node repairs its files itself.
-            FaultKind::DiskLoss | FaultKind::DiskDamage => Ok(()),
+            FaultKind::DiskLoss | FaultKind::DiskDamage => {}
             FaultKind::PowerLoss => {
-                self.prove_cut(began);
-                Ok(())
+                if !began
+                    .nodes
+                    .iter()
+                    .any(|node| handle.dir().is_power_loss_pending(*node))
+                {
+                    self.proven(
+                        began.fault,
+                        String::from("every node has applied the cut to its files"),
+                    );
+                }
             }
-            FaultKind::DiskFull => self.remove_quotas(&began.nodes),
-        }
-    }
-
-    /// Heals all links, because the supervisor cannot heal single ones, then injects the other link
-    /// faults again.
-    async fn heal_but(&self, healed: FaultId) -> Result<(), ScenarioError> {
-        self.handle()?.heal().await?;
-        for links in self.others(healed).filter_map(|other| other.links.clone()) {
-            self.handle()?.break_links(links, self.lasting).await?;
         }
         Ok(())
     }
 
-    fn others(&self, but: FaultId) -> impl Iterator<Item = &ActiveFault> {
-        let faults = self.active.values();
-        faults.filter(move |active| active.began.fault != but)
+    fn edges(&self, fault: &LinkFault) -> Vec<(NodeId, NodeId)> {
+        fault.edges(&self.context.brokers.keys().copied().collect::<Vec<_>>())
     }
 
-    fn begin(&mut self, kind: FaultKind, nodes: &[NodeId]) -> FaultId {
-        self.begin_on(kind, nodes, Vec::new(), None)
-    }
-
-    fn begin_on(
+    fn begin(
         &mut self,
         kind: FaultKind,
         nodes: &[NodeId],
         edges: Vec<(NodeId, NodeId)>,
-        links: Option<Fault>,
-    ) -> FaultId {
-        let fault = self.recorder.next_fault();
+    ) -> FaultNumber {
+        let recorder = &self.context.recorder;
+        let fault = recorder.next_fault();
         let began = FaultBegan {
-            at: self.recorder.now(),
+            at: recorder.now(),
             fault,
             kind,
             nodes: nodes.to_vec(),
             edges,
         };
-        self.recorder.record(Event::FaultBegan(began.clone()));
-        self.active.insert(fault, ActiveFault { began, links });
+        recorder.record(Event::FaultBegan(began.clone()));
+        self.active.insert(fault, BegunFault { began, id: None });
         fault
     }
 
-    async fn prove(
-        &self,
-        fault: FaultId,
-        nodes: &[NodeId],
-        before: &ClusterStatus,
-        proof: fn(u32, &NodeView) -> Result<String, String>,
-    ) -> Result<(), ScenarioError> {
-        let handle = self.handle()?;
-        let proof = until("the fault is proven", PROOF_WITHIN, async || {
-            let now = handle.nodes().await;
-            let now = now.map_err(|error| error.to_string())?;
-            let mut proofs = Vec::new();
-            for node in nodes {
-                let was = view(before, *node)?;
-                let pid = was.pid.ok_or_else(|| format!("{node} was not running"))?;
-                proofs.push(proof(pid, view(&now, *node)?)?);
-            }
-            Ok(proofs.join("; "))
-        });
-        self.proven(fault, proof.await?);
-        Ok(())
+    fn proven(&self, fault: FaultNumber, proof: String) {
+        let recorder = &self.context.recorder;
+        let at = recorder.now();
+        recorder.record(Event::FaultProven(FaultProven { at, fault, proof }));
     }
 
-    pub fn proven(&self, fault: FaultId, proof: String) {
-        let at = self.recorder.now();
-        self.recorder
-            .record(Event::FaultProven(FaultProven { at, fault, proof }));
-    }
-
-    fn ended(&mut self, fault: FaultId, at: Micros) {
+    fn ended(&mut self, fault: FaultNumber, at: Micros) {
         self.active.remove(&fault);
-        self.recorder
+        self.context
+            .recorder
             .record(Event::FaultEnded(FaultEnded { at, fault }));
-    }
-
-    /// Ends a fault without waiting until the affected nodes or links work again.
-    pub async fn end_early(&mut self, fault: FaultId) -> Result<(), ScenarioError> {
-        let Some(ActiveFault { began, .. }) = self.active.get(&fault).cloned() else {
-            return Ok(());
-        };
-        let at = self.recorder.now();
-        match began.kind {
-            FaultKind::Kill | FaultKind::Stop => tokio::select! {
-                started = self.act(NodeAction::Start, &began.nodes) => started?,
-                running = self.running(&began.nodes) => running?,
-            },
-            FaultKind::Cut | FaultKind::Slow => self.heal_but(fault).await?,
-            _ => self.revert(&began).await?,
-        }
-        self.ended(fault, at);
-        Ok(())
     }
 
     async fn running(&self, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let handle = self.handle()?;
-        until("killed nodes start", PROOF_WITHIN, async || {
-            let status = handle.nodes().await;
-            let status = status.map_err(|error| error.to_string())?;
-            for node in nodes {
-                let pid = view(&status, *node)?.pid;
-                pid.ok_or_else(|| format!("{node} is not running"))?;
-            }
-            Ok(())
+        until("killed nodes start", SPAWNED_WITHIN, async || {
+            let status = handle.nodes().await.map_err(|error| error.to_string())?;
+            let down = nodes
+                .iter()
+                .find(|node| status.nodes[node.position()].pid.is_none());
+            down.map_or(Ok(()), |node| Err(format!("{node} is not running")))
         })
         .await
-    }
-
-    async fn act(&self, action: NodeAction, nodes: &[NodeId]) -> Result<(), ScenarioError> {
-        let reverts = matches!(action, NodeAction::Start | NodeAction::Resume);
-        let lasting = self.lasting.filter(|_| !reverts);
-        let select = Selector::Nodes(nodes.to_vec());
-        self.handle()?.act(action, select, lasting).await?;
-        Ok(())
     }
 
     async fn links_answer(
@@ -387,85 +363,35 @@ impl Nemesis {
         edges: &[(NodeId, NodeId)],
         what: &str,
     ) -> Result<(), ScenarioError> {
-        let handle = self.handle()?;
-        until(what, ANSWER_WITHIN, async || {
-            for (from, to) in edges {
+        for (from, to) in edges {
+            let handle = self.handle()?;
+            until(what, ANSWER_WITHIN, async || {
                 let answered = handle.probe_link(*from, *to, ANSWER_WITHIN).await;
-                answered.map_err(|why| format!("{from} to {to}: {why}"))?;
-            }
-            Ok(())
-        })
-        .await
-    }
-
-    /// Probes all links at the same time. Fails if any probe is answered.
-    async fn links_blocked(&self, edges: &[(NodeId, NodeId)]) -> Result<String, String> {
-        let handle = self.handle().map_err(|error| error.to_string())?;
-        let probes = edges.iter().map(async |(from, to)| {
-            match handle.probe_link(*from, *to, PROBE_TIMEOUT).await {
-                Ok(()) => Err(format!("a probe from {from} to {to} was answered")),
-                Err(how) => Ok(format!("probe {from}..{to}: {how}")),
-            }
-        });
-        let shown = futures::future::try_join_all(probes).await?;
-        Ok(shown.join("; "))
-    }
-}
-
-fn view(status: &ClusterStatus, node: NodeId) -> Result<&NodeView, String> {
-    let found = status.nodes.iter().find(|view| view.id == node);
-    found.ok_or_else(|| format!("{node} is not part of the cluster"))
-}
-
-/// Every link between two sides, in both directions.
-fn edges(sides: [&[NodeId]; 2]) -> Vec<(NodeId, NodeId)> {
-    let pairs = sides[0]
-        .iter()
-        .flat_map(|one| sides[1].iter().map(|other| (*one, *other)));
-    pairs
-        .flat_map(|(one, other)| [(one, other), (other, one)])
-        .collect()
-}
-
-/// Proves that a process is gone, and says how its node exited.
-pub fn gone(pid: u32, now: &NodeView) -> Result<String, String> {
-    if now.pid == Some(pid) {
-        return Err(format!("{} still has the process {pid}", now.name));
-    }
-    // Signal 0 only checks whether the process exists.
-    match kill(Pid::from_raw(pid.cast_signed()), None) {
-        Err(Errno::ESRCH) => {}
-        _ => return Err(format!("process {pid} still exists")),
-    }
-    let exit = now.exit.as_deref().unwrap_or("running again");
-    Ok(format!("{}'s process {pid} is gone: {exit}", now.name))
-}
-
-/// Proves that a process is stopped.
-pub fn paused(pid: u32, now: &NodeView) -> Result<String, String> {
-    // Until the supervisor knows of the pause, it ignores a request to resume.
-    if now.state != NodeState::Paused {
-        return Err(format!("{} does not count as paused yet", now.name));
-    }
-    match ProcessInfo::of(pid) {
-        Some(process) if process.is_stopped => {
-            Ok(format!("{}'s process {pid} is in state T", now.name))
+                answered.map_err(|why| format!("{from} to {to}: {why}"))
+            })
+            .await?;
         }
-        Some(_) => Err(format!("{}'s process {pid} is not in state T", now.name)),
-        None => Err(format!("cannot read the state of process {pid}")),
+        Ok(())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl From<ProcessFault> for FaultKind {
+    fn from(fault: ProcessFault) -> Self {
+        match fault {
+            ProcessFault::Kill | ProcessFault::Signal(_) => Self::Kill,
+            ProcessFault::Stop => Self::Stop,
+            ProcessFault::Pause => Self::Pause,
+        }
+    }
+}
 
-    #[test]
-    fn a_partition_cuts_every_way_between_its_sides() {
-        let [one, two, three] = [1, 2, 3].map(NodeId);
-        assert_eq!(
-            edges([&[one], &[two, three]]),
-            [(one, two), (two, one), (one, three), (three, one)]
-        );
+impl From<DiskFault> for FaultKind {
+    fn from(fault: DiskFault) -> Self {
+        match fault {
+            DiskFault::Full => Self::DiskFull,
+            DiskFault::Loss => Self::DiskLoss,
+            DiskFault::Damage { .. } => Self::DiskDamage,
+            DiskFault::PowerLoss { .. } => Self::PowerLoss,
+        }
     }
 }

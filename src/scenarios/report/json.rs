@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
 use crate::scenarios::checker::Conclusion;
-use crate::scenarios::history::{Fault, Micros, millis};
+use crate::scenarios::history::{Micros, RecordedFault, millis};
 use crate::scenarios::metrics::{ExceptedTime, Interval, Metric, Unit};
 
 /// The `data` field of `scenario --json`.
@@ -89,7 +89,7 @@ fn exception(exception: &ExceptedTime) -> Value {
     json!({ "why": exception.why, "ms": millis(exception.length) })
 }
 
-fn fault(fault: &Fault) -> Value {
+fn fault(fault: &RecordedFault) -> Value {
     json!({
         "fault": fault.to_string(),
         "kind": fault.began.kind,

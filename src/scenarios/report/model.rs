@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::timeline_data::TimelineData;
 use crate::scenarios::checker::{CheckReport, Conclusion, Counts, Violation};
-use crate::scenarios::history::{Fault, Header, History};
+use crate::scenarios::history::{Header, History, RecordedFault};
 use crate::scenarios::metrics::{Distribution, ExceptedTime, Metric, Metrics, exceptions};
 
 #[derive(Debug, Clone)]
@@ -16,7 +16,7 @@ pub struct RunReport {
     /// Time from the start of the run to the verdict.
     pub took: Duration,
     pub conclusion: Conclusion,
-    pub faults: Vec<Fault>,
+    pub faults: Vec<RecordedFault>,
     /// Number of nodes that listed all brokers in their last metadata response.
     pub healthy: usize,
     /// Number of nodes that were in sync in each partition just before the first fault ended.

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use crate::model::NodeId;
-use crate::scenarios::history::{Fault, FaultKind, History, Micros, NodeChange, TopicPartition};
+use crate::scenarios::history::{
+    FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition,
+};
 use crate::scenarios::metrics::{self, Interval, Metric, Metrics};
 
 /// Time in µs that the detail chart shows before and after the outage and the election.
@@ -281,7 +283,7 @@ fn node_states(history: &History, node: NodeId, end: Micros) -> Vec<(TimelineSta
 }
 
 /// Whether a fault affects a node without stopping it.
-fn hits(fault: &Fault, node: NodeId) -> bool {
+fn hits(fault: &RecordedFault, node: NodeId) -> bool {
     let began = &fault.began;
     match began.kind {
         // During these faults the node is down, which its row already shows as a gap.

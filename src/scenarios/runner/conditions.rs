@@ -13,8 +13,8 @@ use crate::client::{Connection, http};
 use crate::model::{Invariant, NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
 use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{ClientKind, TopicPartition};
-use crate::scenarios::nemesis::has_all_classes;
 use crate::scenarios::workload::{LoadTopic, Replica, Workload, write_probe};
+use crate::supervisor::has_all_classes;
 
 /// Time limit for replicas to appear and become complete, and for a node to seal a segment.
 const COMPLETE_WITHIN: Duration = Duration::from_secs(20);

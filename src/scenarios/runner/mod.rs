@@ -32,8 +32,8 @@ use tokio::sync::watch;
 use super::checker::{Conclusion, check_history};
 use super::error::ScenarioError;
 use super::history::{
-    EndReason, EnginePromises, Event, Expectation, Header, InapplicableInvariant, MinimumEvidence,
-    RecordingError, ScenarioEnd, VERSION, millis,
+    EndReason, EnginePromises, Event, Expectation, FaultKind, Header, InapplicableInvariant,
+    MinimumEvidence, RecordingError, ScenarioEnd, VERSION, millis,
 };
 use super::metrics::measure;
 use super::report::{self, NodeFiles, RunReport};
@@ -73,6 +73,8 @@ pub struct RunPlan {
     pub round_trip: Duration,
     /// The ports of a fresh cluster.
     pub ports: PlanPolicy,
+    /// Whether a fresh cluster has relays between clients and nodes.
+    pub client_links: bool,
     /// The `--set` values for a fresh cluster.
     pub settings: Settings,
     /// Number of records to send. Scenarios with continuous load wait for this many acks in each
@@ -101,6 +103,7 @@ impl RunPlan {
             },
             round_trip: Duration::ZERO,
             ports: PlanPolicy::Random,
+            client_links: false,
             target,
             engine,
             user_dirs,
@@ -316,6 +319,7 @@ async fn keep_files(
 /// Adds the settings that the scenario needs, except those that the user has set.
 fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
     let mut plan = plan.clone();
+    plan.client_links |= scenario.faults.contains(&FaultKind::Client);
     let uses_all_nodes = scenario.needs.contains(&Need::ReplicasOnAllNodes);
     let replicas = match plan.target {
         Target::Fresh(nodes @ 5..) if uses_all_nodes && plan.engine.has(Capability::RaftGroups) => {

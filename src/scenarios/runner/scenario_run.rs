@@ -15,7 +15,7 @@ use crate::client::admin::{self, ClusterView};
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until, until_now};
 use crate::scenarios::history::{
-    Event, FaultId, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
+    Event, FaultNumber, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
     TopicPartition,
 };
 use crate::scenarios::metrics::REJOINED;
@@ -330,7 +330,7 @@ impl ScenarioRun {
     }
 
     /// Ends a fault and waits until the affected nodes or links work again.
-    pub async fn end(&mut self, fault: FaultId) -> Result<(), ScenarioError> {
+    pub async fn end(&mut self, fault: FaultNumber) -> Result<(), ScenarioError> {
         self.step("ending the fault");
         self.nemesis()?.end(fault).await
     }

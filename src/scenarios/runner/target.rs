@@ -161,6 +161,7 @@ impl TargetCluster {
         let request = LaunchRequest {
             nodes: Some(nodes),
             ports: plan.ports,
+            client_links: plan.client_links,
             timeout: plan.engine.ready_within(),
             settings: plan.settings.clone(),
             engine: Some(plan.engine.clone()),

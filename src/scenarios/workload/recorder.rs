@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::scenarios::history::{
-    ClientId, Event, EventError, Expectation, FaultId, Header, History, Micros, Milestone,
+    ClientId, Event, EventError, Expectation, FaultNumber, Header, History, Micros, Milestone,
     ProduceAttempt, Recording, RecordingError, TopicPartition,
 };
 use crate::scenarios::metrics::OVERLAPPED;
@@ -208,8 +208,8 @@ impl Recorder {
         self.0.lanes.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub fn next_fault(&self) -> FaultId {
-        FaultId(self.0.faults.fetch_add(1, Ordering::Relaxed))
+    pub fn next_fault(&self) -> FaultNumber {
+        FaultNumber(self.0.faults.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Closes the history and returns it; later events are dropped.

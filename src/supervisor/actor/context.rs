@@ -13,6 +13,8 @@ use crate::supervisor::api::{
     ClusterEvent, ClusterStatus, Command, ControlError, ControlErrorCode,
 };
 use crate::supervisor::relay::clients::recorder::SharedRecorder;
+use crate::supervisor::relay::peers::link_probe::RelayProbe;
+use crate::supervisor::state_dir::ClusterDir;
 
 /// What a connection needs to serve a request.
 #[derive(Debug, Clone)]
@@ -22,6 +24,9 @@ pub struct ControlContext {
     pub program: PathBuf,
     pub election_delay: Duration,
     pub traffic: Option<SharedRecorder>,
+    pub dir: ClusterDir,
+    /// One for each relay between two nodes.
+    pub probes: Arc<[RelayProbe]>,
     pub events: mpsc::Sender<Event>,
     pub status: watch::Receiver<Arc<ClusterStatus>>,
     pub cluster_events: broadcast::Sender<ClusterEvent>,
@@ -36,9 +41,16 @@ impl ControlContext {
 
     /// Sends a command to the supervisor's event loop, and waits until it is handled.
     pub async fn command(&self, command: Command) -> Result<(), ControlError> {
+        self.ask(|answer| Event::Command { command, answer }).await
+    }
+
+    /// Sends an event that has an answer, and returns the answer. Fails if the event loop has ended.
+    pub async fn ask<T>(
+        &self,
+        event: impl FnOnce(oneshot::Sender<Result<T, ControlError>>) -> Event,
+    ) -> Result<T, ControlError> {
         let (answer, answered) = oneshot::channel();
-        let event = Event::Command { command, answer };
-        let sent = self.events.send(event).await;
+        let sent = self.events.send(event(answer)).await;
         sent.map_err(|_| Self::closed())?;
         answered.await.map_err(|_| Self::closed())?
     }

@@ -8,13 +8,14 @@
 
 mod actions;
 pub mod context;
+mod faults;
 mod node_entry;
 mod nodes;
 mod readiness;
 mod stopping;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 
 use self::context::ControlContext;
 use super::api::{
-    ClusterEvent, ClusterState, ClusterStatus, Command, CompletedPhase, ControlError, FaultView,
+    ActiveFault, ClusterEvent, ClusterState, ClusterStatus, Command, CompletedPhase, ControlError,
     LaunchRequest, NodeView, StartPhase,
 };
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
@@ -31,6 +32,7 @@ use super::relay::clients::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::prepare::PreparedCluster;
 use super::state_dir::{ClaimedDir, DirectoryError};
+use super::{Fault, FaultId};
 use crate::model::{ClientListener, ClusterSpec, NodeId};
 use crate::ports::PortLease;
 use node_entry::NodeEntry;
@@ -48,8 +50,13 @@ pub enum Event {
         command: Command,
         answer: oneshot::Sender<Result<(), ControlError>>,
     },
-    /// A network fault was injected or has ended.
-    FaultsChanged,
+    Inject {
+        faults: Vec<Fault>,
+        lasting: Option<Duration>,
+        answer: oneshot::Sender<Result<Vec<ActiveFault>, ControlError>>,
+    },
+    /// A client fault may have hit its last request.
+    ClientFaultsChanged,
     /// Ctrl-C or a similar signal.
     Interrupt,
     /// The process that launched this supervisor has exited without sending `detach`.
@@ -85,6 +92,9 @@ pub struct Supervisor {
     clients: Option<ClientRelays>,
     spawner: Spawner,
     nodes: Vec<NodeEntry>,
+    /// The oldest first.
+    faults: Vec<ActiveFault>,
+    last_fault: FaultId,
     /// `None` once the cluster is ready or is stopping.
     start: Option<ClusterStart>,
     /// The result of the supervisor. Set once the cluster is stopping.
@@ -117,6 +127,8 @@ impl Supervisor {
             nodes: spec.node_ids().map(entry).collect(),
             start: Some(ClusterStart::new(request, spec.nodes(), dir, began)),
             stopping: None,
+            faults: Vec::new(),
+            last_fault: FaultId(0),
             began,
             phases: Vec::new(),
             took: None,
@@ -142,6 +154,12 @@ impl Supervisor {
             program: self.spawner.program().to_owned(),
             election_delay: self.spec.settings.election_delay(),
             traffic: self.client_links().map(ClientRelays::recorder),
+            dir: self.claimed.dir().clone(),
+            probes: self
+                .relays
+                .iter()
+                .flat_map(|relays| relays.probes(&self.spec.engine))
+                .collect(),
             events: self.events.clone(),
             status: self.status.subscribe(),
             cluster_events: self.cluster_events.clone(),
@@ -195,10 +213,16 @@ impl Supervisor {
                 // The client may have disconnected. The command takes effect anyway.
                 drop(answer.send(done));
             }
-            Event::FaultsChanged => {
-                let faults = self.faults().into_iter().map(|fault| fault.fault).collect();
-                self.emit(ClusterEvent::FaultsChanged { faults });
+            Event::Inject {
+                faults,
+                lasting,
+                answer,
+            } => {
+                let injected = self.inject(faults, lasting);
+                self.publish();
+                drop(answer.send(injected));
             }
+            Event::ClientFaultsChanged => self.remove_used_faults(),
             Event::Interrupt => self.on_interrupt(),
             Event::LauncherGone => self.stop_all(SupervisorExit::Asked),
             Event::DirectoryRemoved => self.fail_without_directory(),
@@ -220,17 +244,13 @@ impl Supervisor {
     }
 
     fn publish(&self) {
-        let status = self.status();
-        if let Some(clients) = &self.clients {
-            clients.record_faults(&status.faults);
-        }
-        self.status.send_replace(Arc::new(status));
+        self.status.send_replace(Arc::new(self.status()));
     }
 
     fn status(&self) -> ClusterStatus {
         let leader = self.leader.map(|(leader, _)| leader);
         let nodes: Vec<NodeView> = self.nodes.iter().map(|node| node.view(leader)).collect();
-        ClusterStatus {
+        let mut status = ClusterStatus {
             cluster: self.spec.name.clone(),
             state: self.state(&nodes),
             cluster_id: self.spec.id,
@@ -242,7 +262,7 @@ impl Supervisor {
             bootstrap: self.spec.bootstrap(),
             container_bootstrap: self.spec.containers.as_ref().map(ClientListener::bootstrap),
             nodes,
-            faults: self.faults(),
+            faults: self.faults.clone(),
             leaderless_partitions: Vec::new(),
             retries: Vec::new(),
             losses: Vec::new(),
@@ -250,7 +270,9 @@ impl Supervisor {
             ephemeral: self.spec.ephemeral,
             supervisor_pid: std::process::id(),
             directory: self.claimed.dir().path().display().to_string(),
-        }
+        };
+        status.count_down(Instant::now());
+        status
     }
 
     fn state(&self, nodes: &[NodeView]) -> ClusterState {
@@ -263,33 +285,6 @@ impl Supervisor {
         } else {
             ClusterState::Degraded
         }
-    }
-
-    /// The injected faults: first those of processes, then those of the network.
-    fn faults(&self) -> Vec<FaultView> {
-        let now = Instant::now();
-        let view = |id, fault, ends_at: Option<Instant>| FaultView {
-            id,
-            fault,
-            ends_in_ms: ends_at.map(|at| at.saturating_duration_since(now).as_secs_f64() * 1e3),
-            ends_at,
-        };
-        let processes = self.nodes.iter().filter_map(|node| {
-            let fault = node.fault?;
-            Some(view(
-                None,
-                format!("{} {}", fault.action, node.id),
-                fault.until,
-            ))
-        });
-        let left = |until: SystemTime| until.duration_since(SystemTime::now()).unwrap_or_default();
-        let links = self.relays.iter().flat_map(Relays::faults).map(|active| {
-            let ends_at = active.until.map(|until| now + left(until));
-            view(Some(active.id.0), active.fault.to_string(), ends_at)
-        });
-        let clients = self.clients.iter().flat_map(ClientRelays::faults);
-        let clients = clients.map(|active| view(None, active.fault.to_string(), active.until));
-        processes.chain(links).chain(clients).collect()
     }
 }
 

@@ -8,18 +8,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::model::{NodeId, NodePorts, ReplicaRole};
-use crate::supervisor::api::{LastErrors, NodeAction, NodeState, NodeView, ProcessExit};
+use crate::supervisor::api::{LastErrors, NodeState, NodeView, ProcessExit};
 use crate::supervisor::process::event::NodeProcessId;
 use crate::supervisor::process::task::ProcessCommand;
 use crate::supervisor::startup::conditions::ObservedState;
-
-/// An injected fault of a process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProcessFault {
-    pub action: NodeAction,
-    /// When the fault is reverted automatically; `None` for never.
-    pub until: Option<Instant>,
-}
 
 #[derive(Debug)]
 pub struct NodeEntry {
@@ -38,7 +30,7 @@ pub struct NodeEntry {
     died: bool,
     /// Reports and probe results of the latest process.
     pub observed: ObservedState,
-    pub fault: Option<ProcessFault>,
+
     /// What the node waits for, as reported in the last `ClusterEvent::NodeWaits`.
     pub waits_for: Option<String>,
 }
@@ -69,7 +61,7 @@ impl NodeEntry {
             exit: None,
             died: false,
             observed: ObservedState::default(),
-            fault: None,
+
             waits_for: None,
         }
     }
@@ -88,7 +80,7 @@ impl NodeEntry {
         self.log_from = log_from;
         self.starts += 1;
         self.observed = ObservedState::default();
-        self.fault = None;
+
         self.waits_for = None;
     }
 

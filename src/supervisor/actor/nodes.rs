@@ -2,21 +2,21 @@
 
 use std::path::PathBuf;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
-use super::node_entry::ProcessFault;
 use super::{Event, Supervisor};
 use crate::model::{Capability, ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
 use crate::ports::BindError;
 use crate::supervisor::api::{
-    ClusterEvent, ControlError, ControlErrorCode, NodeAction, NodeState, Problem, ProcessExit,
+    ClusterEvent, ControlError, ControlErrorCode, NodeState, Problem, ProcessExit,
 };
 use crate::supervisor::engine::launch::NodeTemplates;
 use crate::supervisor::engine::poll::NodePoller;
-use crate::supervisor::probe;
 use crate::supervisor::process::event::NodeEvent;
 use crate::supervisor::process::task::{self, MAX_COMMANDS};
+use crate::supervisor::relay::clients::ClientRelays;
 use crate::supervisor::state_dir::DirectoryError;
+use crate::supervisor::{Fault, ProcessFault, probe};
 
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
@@ -29,6 +29,8 @@ pub enum SpawnError {
     /// Another engine's reserved port can be taken while its node is down.
     #[error("cannot start {node}, because another process listens on its port {port}")]
     PortTaken { node: NodeId, port: u16 },
+    #[error("cannot start {0} while a disk fault changes its files; try again")]
+    DiskBusy(NodeId),
     /// The relay for clients cannot listen.
     #[error("cannot start the relay of {node}")]
     Relay { node: NodeId, source: BindError },
@@ -61,6 +63,10 @@ impl Supervisor {
     /// Spawns every node, after all spec files have been written.
     pub fn start_all(&mut self) {
         let ids: Vec<NodeId> = self.spec.node_ids().collect();
+        for id in &ids {
+            // No fault outlasts its supervisor. If the quota stays, the node reports its full disk.
+            drop(self.claimed.dir().free_disk(*id));
+        }
         let written = ids.iter().try_for_each(|id| self.write_spec(*id));
         let started = written.and_then(|()| ids.iter().try_for_each(|id| self.spawn(*id)));
         if let Err(error) = started {
@@ -70,6 +76,9 @@ impl Supervisor {
 
     /// Starts a node that has no process.
     pub fn start(&mut self, node: NodeId) -> Result<(), SpawnError> {
+        if self.is_disk_busy(node) {
+            return Err(SpawnError::DiskBusy(node));
+        }
         // Until the new process fails to bind the port, the other one would pass for it.
         let port = self.spec.ports.of(node).kafka;
         if !self.spec.engine.has(Capability::ReservedPorts) && probe::is_listening(port) {
@@ -132,6 +141,7 @@ impl Supervisor {
             };
             entry.probe(poller.run(self.events.clone()));
         }
+        self.remove_process_fault(node);
         self.emit(ClusterEvent::NodeSpawned { node, pid });
         Ok(())
     }
@@ -191,16 +201,18 @@ impl Supervisor {
             NodeEvent::Resumed => {
                 if node.state() == NodeState::Paused {
                     node.set_paused(false);
-                    node.fault = None;
+                    self.remove_process_fault(id);
                     self.emit(ClusterEvent::NodeResumed { node: id });
                 }
             }
             NodeEvent::CommandFailed(reason) => {
                 // Keep the fault of a node that will be started again later (`kill --for`).
-                let kept = |fault: &ProcessFault| {
-                    fault.until.is_some() && fault.action != NodeAction::Pause
-                };
-                node.fault = node.fault.filter(kept);
+                self.remove_faults(|active| match active.fault {
+                    Fault::Process(node, fault) if node == id => {
+                        active.ends_at.is_none() || fault == ProcessFault::Pause
+                    }
+                    _ => false,
+                });
                 self.notice(format!("{id}: {reason}"));
             }
             NodeEvent::Brokers(brokers) => node.observed.brokers = Some(brokers),
@@ -260,21 +272,15 @@ impl Supervisor {
         }
     }
 
-    /// Sends an event for every change of the network faults.
+    /// Sends an event for every change of the client faults.
     pub fn watch_faults(&mut self) {
-        if let Some(relays) = &self.relays {
-            self.forward_changes(relays.watch());
-        }
-        if let Some(clients) = &self.clients {
-            self.forward_changes(clients.watch());
-        }
-    }
-
-    fn forward_changes<T: Send + Sync + 'static>(&mut self, mut faults: watch::Receiver<T>) {
+        let Some(mut faults) = self.clients.as_ref().map(ClientRelays::watch) else {
+            return;
+        };
         let events = self.events.clone();
         self.tasks.spawn(async move {
             while faults.changed().await.is_ok() {
-                if events.send(Event::FaultsChanged).await.is_err() {
+                if events.send(Event::ClientFaultsChanged).await.is_err() {
                     return;
                 }
             }

@@ -7,9 +7,9 @@ use super::node_entry::NodeEntry;
 use super::readiness::ClusterStart;
 use super::{Supervisor, SupervisorExit};
 use crate::model::NodeId;
+use crate::supervisor::Fault;
 use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode};
 use crate::supervisor::process::task::ProcessCommand;
-use crate::supervisor::relay::clients::ClientRelays;
 
 impl Supervisor {
     /// Closes the stdin of all nodes at once. They flush and exit without transferring their
@@ -34,8 +34,8 @@ impl Supervisor {
             Some(file) => ProcessCommand::Signal(file.stop.signal),
         };
         let kill_at = Instant::now() + self.spec.engine.down_grace();
+        self.remove_faults(|active| matches!(active.fault, Fault::Process(..)));
         for node in &mut self.nodes {
-            node.fault = None;
             node.stop(how, kill_at);
         }
         self.emit_running();
@@ -87,14 +87,10 @@ impl Supervisor {
     /// The earliest time at which [`Self::on_deadline`] has something to do.
     pub fn next_deadline(&self) -> Option<Instant> {
         let kills = self.nodes.iter().filter_map(NodeEntry::kill_at);
-        let faults = self.nodes.iter().filter_map(|node| node.fault?.until);
+        let faults = self.faults.iter().filter_map(|active| active.ends_at);
         let start = self.start.as_ref().map(ClusterStart::deadline);
-        let clients = self.clients.iter().flat_map(ClientRelays::faults);
-        kills
-            .chain(faults)
-            .chain(clients.filter_map(|it| it.until))
-            .chain(start)
-            .min()
+
+        kills.chain(faults).chain(start).min()
     }
 
     /// Kills nodes after their grace period, reverts timed faults, and ends a start that takes too
@@ -106,10 +102,7 @@ impl Supervisor {
                 node.kill();
             }
         }
-        self.revert_faults(now);
-        if let Some(clients) = &self.clients {
-            clients.end_faults(|it| it.until.is_some_and(|until| until <= now));
-        }
+        self.expire_faults(now);
         let start = self.start.as_ref();
         if start.is_some_and(|start| start.deadline() <= now) {
             self.fail_by_timeout();

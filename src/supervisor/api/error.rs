@@ -91,6 +91,10 @@ pub enum Problem {
     BrokenLink,
     InvalidFault,
     TooManyFaults,
+    /// The active faults are not those that the request expects.
+    OtherFaults,
+    /// A disk fault needs a node that is down.
+    StillRuns(NodeId),
     NoRelays,
     NoClientLinks,
 }
@@ -140,6 +144,14 @@ impl ControlError {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
         self
+    }
+
+    /// The error of a disk fault that cannot begin or end.
+    pub fn of_disk(node: NodeId, error: &std::io::Error) -> Self {
+        Self::new(
+            ControlErrorCode::Precondition,
+            format!("cannot change the disk of {node}: {error}"),
+        )
     }
 
     /// The error for a directory that cannot be written, or is full.

@@ -114,7 +114,7 @@ pub enum ClusterEvent {
         leader: Option<NodeId>,
         term: u64,
     },
-    /// Network faults were injected or have ended.
+    /// A fault of the network or of a disk was injected or has ended.
     FaultsChanged {
         /// All active faults, in words.
         faults: Vec<String>,

@@ -4,6 +4,7 @@ mod cluster_name;
 mod error;
 mod event;
 mod exit;
+mod fault;
 mod launch_request;
 mod log_tail;
 mod request;
@@ -15,10 +16,15 @@ pub use cluster_name::ClusterName;
 pub use error::{ControlError, ControlErrorCode, Problem};
 pub use event::{ClusterEvent, StartPhase};
 pub use exit::{LastErrors, ProcessExit};
+pub use fault::{
+    ClientEffect, ClientFault, DiskFault, Fault, FaultApi, FaultError, FaultId, FileClass,
+    HealScope, InjectedFault, LinkEffect, LinkFault, ProcessFault, RequestFilter,
+};
 pub use launch_request::{AwaitedNodes, DataLocation, LaunchRequest, LinkMode};
 pub use log_tail::{escape, is_error, last_line};
 pub use request::{ActionRequest, ActionResult, Command, NodeAction, Request, Response};
 pub use selector::{Selector, SelectorContext};
 pub use status::{
-    ClusterState, ClusterStatus, CompletedPhase, FaultView, NodePartitionStats, NodeState, NodeView,
+    ActiveFault, ClusterState, ClusterStatus, CompletedPhase, NodePartitionStats, NodeState,
+    NodeView,
 };

@@ -7,10 +7,9 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use super::error::ControlError;
+use super::fault::{Fault, FaultId, HealScope, InjectedFault, ProcessFault};
 use super::selector::Selector;
 use crate::model::NodeId;
-use crate::supervisor::relay::clients::fault::ClientFault;
-use crate::supervisor::relay::peers::Fault;
 
 /// An action on the process of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +31,17 @@ pub enum NodeAction {
 }
 
 impl NodeAction {
+    /// `None` if the action is no fault, or is more than one step.
+    pub fn fault(self) -> Option<ProcessFault> {
+        match self {
+            Self::Kill => Some(ProcessFault::Kill),
+            Self::Signal(number) => self.ends_process().then_some(ProcessFault::Signal(number)),
+            Self::Stop => Some(ProcessFault::Stop),
+            Self::Pause => Some(ProcessFault::Pause),
+            Self::Start | Self::Restart | Self::Resume => None,
+        }
+    }
+
     pub fn ends_process(self) -> bool {
         use Signal::{
             SIGCHLD, SIGCONT, SIGPIPE, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGWINCH,
@@ -74,6 +84,7 @@ pub struct ActionRequest {
 pub struct ActionResult {
     /// The affected nodes: those that were not in the requested state before.
     pub nodes: Vec<NodeId>,
+    pub faults: Vec<InjectedFault>,
     /// Milliseconds until the nodes were in the requested state: exited, paused or ready.
     pub took_ms: f64,
     /// The previous leader of the metadata group, or of the partition in the selector.
@@ -108,8 +119,13 @@ pub enum Request {
     /// Writes the [`Traffic`](super::traffic::Traffic) to a new file, and returns its path. It is too
     /// large for a response.
     Traffic,
-    /// Adds a kill of the user's application to the faults of the traffic.
-    ApplicationKilled,
+    /// Returns an [`InjectedFault`] when the fault is proven; `None` if its node is already down or paused.
+    Inject {
+        fault: Fault,
+        lasting: Option<Duration>,
+    },
+    /// Returns the faults that it has ended, when their nodes are ready.
+    Heal(HealScope),
     /// Returns every [`ClusterEvent`](super::api::event::ClusterEvent) from now on.
     Subscribe,
     /// Revert all faults when this connection is closed, unless [`Self::Release`] was sent before.
@@ -131,21 +147,12 @@ pub struct Response<T> {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
-    /// Apply an action to nodes. Clients cannot send this command. They send an `ActionRequest`
-    /// with a selector, which the supervisor resolves to nodes.
+    /// Apply an action that is no fault. Clients send an `ActionRequest` instead.
     #[serde(skip)]
-    Act {
-        action: NodeAction,
-        nodes: Vec<NodeId>,
-        /// Time after which the action is reverted; `None` for never.
-        lasting: Option<Duration>,
-    },
-    /// Inject a network fault, which ends after the given time or with [`Self::Heal`].
-    Break(Fault, Option<Duration>),
-    /// The same between clients and nodes.
-    BreakClients(ClientFault, Option<Duration>),
-    /// End all network faults.
-    Heal,
+    Act(NodeAction, Vec<NodeId>),
+    /// End a fault of a link, a client or a disk.
+    #[serde(skip)]
+    End(FaultId),
     /// Resume the paused nodes, and start those that are down.
     StartAll,
     /// Stop the cluster.

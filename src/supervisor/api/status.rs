@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::error::{ControlError, ControlErrorCode, Problem};
 use super::event::StartPhase;
 use super::exit::LastErrors;
+use super::fault::{Fault, FaultId};
 use crate::client::LeaderlessPartition;
 use crate::client::status::StatusPort;
 use crate::model::{ClusterId, LastingRetry, LostRecords, NodeId, NodePorts, ReplicaRole};
@@ -99,7 +100,7 @@ pub struct ClusterStatus {
     /// Sorted by id.
     pub nodes: Vec<NodeView>,
     /// The injected faults that are active.
-    pub faults: Vec<FaultView>,
+    pub faults: Vec<ActiveFault>,
     /// Partitions for which no ready node reports a leader; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaderless_partitions: Vec<LeaderlessPartition>,
@@ -164,11 +165,13 @@ pub struct NodePartitionStats {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct FaultView {
-    /// The number of a fault between nodes; `None` for other faults.
-    pub id: Option<u64>,
+pub struct ActiveFault {
+    pub id: FaultId,
     /// The fault in words: `cut node-1..node-2`, `pause node-3`.
-    pub fault: String,
+    #[serde(rename = "fault")]
+    pub text: String,
+    #[serde(rename = "detail")]
+    pub fault: Fault,
     /// Milliseconds until the fault ends by itself; `None` if it lasts until it is healed.
     pub ends_in_ms: Option<f64>,
     /// When the fault ends by itself, on the supervisor's clock. It is not serialized.
@@ -176,15 +179,15 @@ pub struct FaultView {
     pub ends_at: Option<Instant>,
 }
 
-impl FaultView {
-    /// A process fault that does not end by itself, for tests.
-    #[cfg(test)]
-    pub fn of(fault: &str) -> Self {
+impl ActiveFault {
+    /// [`ClusterStatus::count_down`] computes the time that is left.
+    pub fn new(id: FaultId, fault: Fault, ends_at: Option<Instant>) -> Self {
         Self {
-            id: None,
-            fault: fault.to_owned(),
+            id,
+            text: fault.to_string(),
+            fault,
             ends_in_ms: None,
-            ends_at: None,
+            ends_at,
         }
     }
 }
@@ -224,9 +227,11 @@ impl ClusterStatus {
             .with_problem(&self.cluster, Problem::NotRunning))
     }
 
-    /// Whether a fault of the links between nodes is active. Only these faults have an id.
+    /// Whether a fault of the links between nodes is active.
     pub fn has_link_fault(&self) -> bool {
-        self.faults.iter().any(|fault| fault.id.is_some())
+        self.faults
+            .iter()
+            .any(|active| matches!(active.fault, Fault::Link(_)))
     }
 }
 

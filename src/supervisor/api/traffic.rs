@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::fault::{Fault, FaultId};
 use crate::protocol::records::Record;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -119,14 +120,14 @@ pub enum IncidentKind {
     Rebalance,
 }
 
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct FaultPeriod {
-    pub name: String,
+    pub id: FaultId,
+    pub fault: Fault,
     pub began: Duration,
     pub ended: Option<Duration>,
     /// How long the cluster needed for a new leader, if that was measured.
     pub election: Option<Duration>,
-    pub kills_application: bool,
 }
 
 /// A summary that is cheap to poll.
@@ -136,6 +137,8 @@ pub struct Activity {
     pub records: u64,
     /// The partition of the latest of them.
     pub partition: Option<Partition>,
+    /// The last client fault that has hit as many requests as its count allows.
+    pub used_fault: Option<FaultId>,
 }
 
 /// A hash of key and value. A client may change timestamp and headers when it sends a record again.

@@ -1,27 +1,20 @@
 //! Executes `kill`, `stop`, `start`, `restart`, `pause` and `resume`: resolves the selector to
 //! nodes, applies the action, waits until it has taken effect, and measures how long that takes.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::election::{ElectionGroup, ElectionMeasurement};
-use crate::model::{Capability, NodeId, show_duration};
+use super::injector;
+use super::node_waits::{selected, wait_started};
+use crate::model::NodeId;
+use crate::supervisor::Fault;
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
     ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode,
-    NodeAction, NodeState, NodeView, Problem, SelectorContext,
+    InjectedFault, NodeAction, NodeState, NodeView, Problem, SelectorContext,
 };
-use crate::supervisor::probe::{detached_broker, metadata_within, wait_until_ports_close};
-
-/// Timeout until a process has started, or has exited after its grace period.
-const REAPED_WITHIN: Duration = Duration::from_secs(10);
-/// A broker that does not answer for this long counts as paused.
-const SILENT_FOR: Duration = Duration::from_millis(200);
-/// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
-const PAUSED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Applies an action to nodes, and returns when it has taken effect.
 pub async fn act(
@@ -48,35 +41,29 @@ pub async fn act(
         context.engine.progress_within() + context.election_delay,
     );
     let work = async {
-        apply(context, request, &nodes).await?;
-        let took = began.elapsed();
-        if request.action == NodeAction::Pause && !context.engine.has(Capability::SingleProcess) {
-            verify_brokers_paused(context, &nodes).await?;
-        }
-        Ok::<_, ControlError>(took)
+        let faults = apply(context, request, &nodes).await?;
+        let took = faults
+            .iter()
+            .map(|fault| fault.took)
+            .max()
+            .unwrap_or_else(|| began.elapsed());
+        Ok::<_, ControlError>((faults, took))
     };
-    let (took, elected) = tokio::join!(work, elected);
+    let (done, elected) = tokio::join!(work, elected);
+    let (faults, took) = done?;
     warnings.extend(elected.warning);
     if let (Some(traffic), Some(after), Some(old)) = (&context.traffic, elected.after, old_leader) {
-        traffic
-            .lock()
-            .note_election(&format!("{} {old}", request.action), after);
+        traffic.lock().note_election(old, after);
     }
     Ok(ActionResult {
         nodes: affected,
-        took_ms: took?.as_secs_f64() * 1e3,
+        faults,
+        took_ms: took.as_secs_f64() * 1e3,
         old_leader: old_leader.map(|leader| leader.to_string()),
         new_leader: elected.leader.map(|leader| leader.to_string()),
         election_ms: elected.after.map(|after| after.as_secs_f64() * 1e3),
         warnings,
     })
-}
-
-fn selected<'a>(
-    status: &'a ClusterStatus,
-    nodes: &'a [NodeId],
-) -> impl Iterator<Item = &'a NodeView> {
-    status.nodes.iter().filter(|node| nodes.contains(&node.id))
 }
 
 fn resolve(
@@ -122,7 +109,7 @@ async fn apply(
     context: &mut ControlContext,
     request: &ActionRequest,
     nodes: &[NodeId],
-) -> Result<(), ControlError> {
+) -> Result<Vec<InjectedFault>, ControlError> {
     if request.action != NodeAction::Restart {
         return apply_one(context, request.action, request.lasting, nodes).await;
     }
@@ -139,7 +126,7 @@ async fn apply(
             apply_one(context, action, None, &[*node]).await?;
         }
     }
-    Ok(())
+    Ok(Vec::new())
 }
 
 async fn apply_one(
@@ -147,115 +134,16 @@ async fn apply_one(
     action: NodeAction,
     lasting: Option<Duration>,
     nodes: &[NodeId],
-) -> Result<(), ControlError> {
-    let before = context.current();
-    let command = Command::Act {
-        action,
-        nodes: nodes.to_vec(),
-        lasting,
-    };
-    context.command(command).await?;
-    let exited =
-        |now: &NodeView| now.pid.is_none() || now.pid != before.nodes[now.id.position()].pid;
-    let paused = |now: &NodeView| now.pid.is_none() || now.state == NodeState::Paused;
-    match action {
-        NodeAction::Start => wait_started(context, nodes).await,
-        NodeAction::Pause => wait(context, nodes, (PAUSED_WITHIN, "to pause"), paused).await,
-        _ if action.ends_process() => {
-            let within = context.engine.stop_grace() + REAPED_WITHIN;
-            wait(context, nodes, (within, "to exit"), exited).await?;
-            if context.engine.has(Capability::SingleProcess) {
-                return Ok(());
-            }
-            let ports = || {
-                let status = context.current();
-                let exited = selected(&status, nodes).filter(|node| node.pid.is_none());
-                exited.map(|node| (node.id, node.ports.kafka)).collect()
-            };
-            wait_until_ports_close(&before.cluster, ports).await
-        }
-        _ => Ok(()),
+) -> Result<Vec<InjectedFault>, ControlError> {
+    if let Some(fault) = action.fault() {
+        let faults = nodes.iter().map(|node| Fault::Process(*node, fault));
+        return injector::inject(context, faults.collect(), lasting).await;
     }
-}
-
-/// Checks that the brokers of another engine were paused with their commands. If one of them answers,
-/// the commands are resumed.
-async fn verify_brokers_paused(
-    context: &ControlContext,
-    nodes: &[NodeId],
-) -> Result<(), ControlError> {
-    let status = context.current();
-    let probes = selected(&status, nodes).map(async |node| {
-        let answer = metadata_within(node.ports.kafka, &[], SILENT_FOR).await;
-        // A short pause may have ended meanwhile.
-        let is_paused = context.current().nodes[node.id.position()].state == NodeState::Paused;
-        (answer.is_ok() && is_paused).then_some(node.id)
-    });
-    let Some(node) = join_all(probes).await.into_iter().flatten().next() else {
-        return Ok(());
-    };
-    let resume = Command::Act {
-        action: NodeAction::Resume,
-        nodes: nodes.to_vec(),
-        lasting: None,
-    };
-    context.command(resume).await?;
-    let message = format!("the command of {node} was paused, but its broker still answers");
-    Err(detached_broker(&status.cluster, message))
-}
-
-/// Waits until the nodes are ready. If less than a majority of the cluster is running, they cannot
-/// become ready. Then this only waits until their processes have started.
-async fn wait_started(context: &mut ControlContext, nodes: &[NodeId]) -> Result<(), ControlError> {
-    let status = context.current();
-    let runs = |node: &&NodeView| {
-        nodes.contains(&node.id) || (node.pid.is_some() && node.state != NodeState::Paused)
-    };
-    if status.nodes.iter().filter(runs).count() < status.nodes.len() / 2 + 1 {
-        let started = |now: &NodeView| now.state.can_answer();
-        return wait(context, nodes, (REAPED_WITHIN, "to start"), started).await;
+    context
+        .command(Command::Act(action, nodes.to_vec()))
+        .await?;
+    if action == NodeAction::Start {
+        wait_started(context, nodes).await?;
     }
-    let settled = |now: &NodeView| now.is_ready() || now.state == NodeState::Exited;
-    let within = context.engine.ready_within();
-    wait(context, nodes, (within, "to become ready"), settled).await?;
-    let status = context.current();
-    let exited = selected(&status, nodes).find(|node| node.state == NodeState::Exited);
-    exited.map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
-}
-
-/// Waits until a condition holds for all of these nodes. `what` ends the error message, such as
-/// "waited 3s for node-1 to pause".
-async fn wait(
-    context: &mut ControlContext,
-    nodes: &[NodeId],
-    (within, what): (Duration, &str),
-    holds: impl Fn(&NodeView) -> bool,
-) -> Result<(), ControlError> {
-    let all = |status: &Arc<ClusterStatus>| selected(status, nodes).all(&holds);
-    let deadline = Instant::now() + within;
-    let waited = timeout_at(deadline, context.status.wait_for(all)).await;
-    match waited.map(|status| status.map(drop)) {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(_closed)) => Err(ControlContext::closed()),
-        Err(_elapsed) => Err(timed_out(&context.current(), nodes, within, what)),
-    }
-}
-
-fn timed_out(
-    status: &ClusterStatus,
-    nodes: &[NodeId],
-    within: Duration,
-    what: &str,
-) -> ControlError {
-    let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-    let (within, names) = (show_duration(within), names.join(", "));
-    let message = format!("waited {within} for {names} {what}");
-    let facts = selected(status, nodes).map(|node| {
-        let on = node.waiting_for.as_ref();
-        let on = on.map_or_else(String::new, |on| format!(", waiting for {on}"));
-        format!("last status: {} is {}{on}", node.name, node.state)
-    });
-    let error = ControlError::new(ControlErrorCode::NotReady, message);
-    let error = error.with_problem(&status.cluster, Problem::ActionTimeout);
-    facts.fold(error, ControlError::fact)
+    Ok(Vec::new())
 }

@@ -6,4 +6,6 @@
 
 mod act;
 pub mod election;
+mod injector;
+mod node_waits;
 pub mod server;

@@ -19,22 +19,22 @@ use tokio::sync::broadcast;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::act;
+use super::{act, injector};
 use crate::model::defaults::CHECK_FILES_EVERY;
 use crate::model::show_duration;
 use crate::ports::ACCEPT_PAUSE;
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
-    ActionRequest, ClusterName, ClusterState, ClusterStatus, Command, ControlError,
-    ControlErrorCode, NodeAction, NodeState, Request, Response, Selector,
+    ClusterName, ClusterState, ClusterStatus, ControlError, ControlErrorCode, NodeState, Request,
+    Response,
 };
-use crate::supervisor::probe;
 use crate::supervisor::process::lines::Lines;
 use crate::supervisor::relay::clients::no_client_links;
 use crate::supervisor::relay::clients::recorder::SharedRecorder;
 use crate::supervisor::startup::error::StartError;
 use crate::supervisor::state_dir::ClusterDir;
 use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
+use crate::supervisor::{HealScope, probe};
 
 /// Maximum number of connections. More clients wait in the backlog.
 const MAX_CONNECTIONS: usize = 64;
@@ -149,7 +149,8 @@ async fn serve_client(stream: UnixStream, context: ControlContext) {
     };
     client.listen().await;
     if client.guarded {
-        client.context.revert_faults().await;
+        // After an error, `status` shows the faults that remain.
+        drop(injector::heal(&mut client.context, HealScope::All).await);
     }
 }
 
@@ -197,10 +198,10 @@ impl Client {
             Request::WaitReady { timeout } => Ok(json!(context.wait_ready(timeout).await?)),
             Request::Activity => Ok(json!(context.traffic()?.lock().activity())),
             Request::Traffic => Ok(json!(context.write_traffic().await?)),
-            Request::ApplicationKilled => {
-                context.traffic()?.lock().note_application_kill();
-                Ok(Value::Null)
-            }
+            Request::Inject { fault, lasting } => Ok(json!(
+                injector::inject(context, vec![fault], lasting).await?.pop()
+            )),
+            Request::Heal(scope) => Ok(json!(injector::heal(context, scope).await?)),
             Request::Guard | Request::Release => {
                 self.guarded = request == Request::Guard;
                 Ok(Value::Null)
@@ -235,21 +236,6 @@ impl Client {
 }
 
 impl ControlContext {
-    /// Reverts all faults after a client that sent [`Request::Guard`] has disconnected without
-    /// sending [`Request::Release`]. Ends network faults first, so that the nodes that it then
-    /// starts reach their peers. Ignores errors, because `status` shows the faults that remain.
-    async fn revert_faults(&mut self) {
-        drop(self.command(Command::Heal).await);
-        for action in [NodeAction::Resume, NodeAction::Start] {
-            let request = ActionRequest {
-                action,
-                select: Selector::All,
-                lasting: None,
-            };
-            drop(act::act(self, &request).await);
-        }
-    }
-
     fn traffic(&self) -> Result<&SharedRecorder, ControlError> {
         let traffic = self.traffic.as_ref();
         traffic.ok_or_else(|| no_client_links(&self.status.borrow().cluster))
@@ -318,6 +304,7 @@ mod tests {
     use super::*;
     use crate::model::Engine;
     use crate::supervisor::api::LaunchRequest;
+    use crate::supervisor::api::{ActionRequest, NodeAction};
     use crate::supervisor::startup::prepare::take;
 
     fn picture(nodes: &[Value]) -> Arc<ClusterStatus> {
@@ -357,6 +344,8 @@ mod tests {
             program: PathBuf::new(),
             election_delay: Duration::ZERO,
             traffic: None,
+            dir: claimed.dir().clone(),
+            probes: Arc::default(),
             events: mpsc::channel(1).0,
             status: seen,
             cluster_events: broadcast::channel(1).0,

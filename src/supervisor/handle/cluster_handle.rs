@@ -17,16 +17,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
 use crate::model::{Capability, ClusterSpec, Engine, NodeId};
 use crate::supervisor::api::{
-    ActionRequest, ActionResult, ClusterEvent, ClusterName, ClusterStatus, Command, ControlError,
-    ControlErrorCode, NodeAction, NodeView, Problem, Request, Response, Selector,
+    ActionRequest, ActionResult, ActiveFault, ClusterEvent, ClusterName, ClusterStatus, Command,
+    ControlError, ControlErrorCode, InjectedFault, NodeAction, NodeView, Problem, Request,
+    Response, Selector,
 };
 use crate::supervisor::probe::{metadata_within, wait_until_ports_close};
 use crate::supervisor::process::lines::Lines;
-use crate::supervisor::relay::clients::fault::ClientFault;
-use crate::supervisor::relay::peers::{Fault, link_probe};
+use crate::supervisor::relay::peers::link_probe::{self, LinkProbeError};
 use crate::supervisor::state_dir::user_dirs::{UserDirs, socket_name};
 use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
 use crate::supervisor::traffic::{Activity, Traffic};
+use crate::supervisor::{Fault, HealScope};
 
 /// How long a new supervisor may take to bind its socket.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -167,33 +168,28 @@ impl ClusterHandle {
         self.request(&request, ACT_WITHIN).await
     }
 
-    /// Injects a network fault. Without `lasting` it stays until [`Self::heal`].
-    pub async fn break_links(
+    /// Injects a fault, and returns when it is proven. Without `lasting` it stays until [`Self::heal`].
+    /// Fails if the fault is invalid, lacks its precondition, or has no effect.
+    pub async fn inject(
         &self,
         fault: Fault,
         lasting: Option<Duration>,
-    ) -> Result<(), ControlError> {
-        let request = Request::Command(Command::Break(fault, lasting));
-        self.request(&request, READY_TIMEOUT).await
+    ) -> Result<InjectedFault, ControlError> {
+        let message = format!("cannot {fault}: it is not running");
+        let injected: Option<InjectedFault> = self
+            .request(&Request::Inject { fault, lasting }, ACT_WITHIN)
+            .await?;
+        injected.ok_or_else(|| ControlError::new(ControlErrorCode::NotReady, message))
     }
 
-    /// Like [`Self::break_links`], between clients and nodes.
-    pub async fn break_client_links(
-        &self,
-        fault: ClientFault,
-        lasting: Option<Duration>,
-    ) -> Result<(), ControlError> {
-        let request = Request::Command(Command::BreakClients(fault, lasting));
-        self.request(&request, ANSWER_WITHIN).await
+    /// Ends faults, and returns them when their nodes are ready. Fails if no active fault has the id, or a
+    /// node does not start.
+    pub async fn heal(&self, scope: HealScope) -> Result<Vec<ActiveFault>, ControlError> {
+        self.request(&Request::Heal(scope), ACT_WITHIN).await
     }
 
     pub async fn activity(&self) -> Result<Activity, ControlError> {
         self.request(&Request::Activity, ANSWER_WITHIN).await
-    }
-
-    pub async fn note_application_kill(&self) -> Result<(), ControlError> {
-        self.request(&Request::ApplicationKilled, ANSWER_WITHIN)
-            .await
     }
 
     /// Everything that the relays have recorded of the clients.
@@ -208,12 +204,6 @@ impl ClusterHandle {
             .map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))
     }
 
-    /// Ends all network faults.
-    pub async fn heal(&self) -> Result<(), ControlError> {
-        let request = Request::Command(Command::Heal);
-        self.request(&request, READY_TIMEOUT).await
-    }
-
     /// Checks that bytes pass from one node to another and back within this time. An error says
     /// what happened instead.
     pub async fn probe_link(
@@ -221,7 +211,7 @@ impl ClusterHandle {
         from: NodeId,
         to: NodeId,
         within: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), LinkProbeError> {
         let (address, greeting) = link_probe::target(&self.dir, from, to).await?;
         link_probe::answers(address, greeting, within).await
     }

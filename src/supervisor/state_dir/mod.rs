@@ -14,6 +14,7 @@
 
 mod catalog;
 mod claim;
+pub mod disk_faults;
 mod link;
 #[cfg(test)]
 mod tests;

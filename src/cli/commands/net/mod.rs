@@ -13,8 +13,8 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
-use crate::model::{DurationError, NodeId, parse_duration, show_duration};
-use crate::supervisor::{ClientEffect, Fault};
+use crate::model::{DurationError, NodeId, parse_duration};
+use crate::supervisor::{ClientEffect, Fault, HealScope, LinkFault};
 use clients::{ClientEnds, RequestArgs};
 
 /// Long help of the commands that inject a fault. Only the example differs.
@@ -150,7 +150,7 @@ struct Common {
 }
 
 enum RequestedFault {
-    Nodes(Fault),
+    Nodes(LinkFault),
     Clients(ClientEnds, ClientEffect),
 }
 
@@ -186,7 +186,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             )
         }
         NetCommand::Reset { ends, common } => {
-            let nodes = pair(ends).map(|(a, b)| Fault::Reset { a, b });
+            let nodes = pair(ends).map(|(a, b)| LinkFault::Reset { a, b });
             (
                 either(ClientEnds::parse(ends, "="), ClientEffect::Reset, nodes),
                 common,
@@ -230,7 +230,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 fn either(
     ends: Option<ClientEnds>,
     effect: ClientEffect,
-    nodes: Result<Fault, FaultSyntaxError>,
+    nodes: Result<LinkFault, FaultSyntaxError>,
 ) -> Result<RequestedFault, FaultSyntaxError> {
     match ends {
         Some(ends) => Ok(RequestedFault::Clients(ends, effect)),
@@ -240,40 +240,26 @@ fn either(
 
 async fn inject(printer: &Printer, fault: RequestedFault, common: &Common) -> CommandResult {
     let cluster = common.cluster.choose(printer);
-    let handle = cluster.connect().await?;
-    let text = match fault {
-        RequestedFault::Nodes(fault) => {
-            handle.break_links(fault.clone(), common.lasting).await?;
-            fault.to_string()
-        }
+    let fault = match fault {
+        RequestedFault::Nodes(fault) => Fault::Link(fault),
         RequestedFault::Clients(ends, effect) => {
-            let fault = ends.resolve(&cluster, effect).await?;
-            handle
-                .break_client_links(fault.clone(), common.lasting)
-                .await?;
-            fault.to_string()
+            Fault::Client(ends.resolve(&cluster, effect).await?)
         }
     };
-    let faults = handle.status().await?.faults;
-    let ends = common.lasting.map_or_else(
-        || format!("until {}", cluster.command("net heal")),
-        |lasting| format!("for {}", show_duration(lasting)),
-    );
-    let data = json!({ "fault": text, "faults": render::to_json(&faults) });
-    Ok(Outcome::new(data).with_text(format!("{text} {ends}")))
+    cluster.inject(fault, common.lasting).await
 }
 
 fn heal(printer: &Printer, cluster: &ClusterNameArgs) -> CommandResult {
     block_on(async {
         let handle = cluster.choose(printer).connect().await?;
-        handle.heal().await?;
+        handle.heal(HealScope::Network).await?;
         let faults = handle.status().await?.faults;
         let data = json!({ "faults": render::to_json(&faults) });
         Ok(Outcome::new(data).with_text("all links are healed"))
     })
 }
 
-/// A syntax error in an argument. [`Fault::check`] later checks whether the nodes exist.
+/// A syntax error in an argument. [`LinkFault::check`] later checks whether the nodes exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FaultSyntaxError {
     /// The text is not a node id. Node ids start at 1.
@@ -290,28 +276,28 @@ pub enum FaultSyntaxError {
 }
 
 /// Parses groups such as `1,2` and `3`. Nodes in different groups cannot reach each other.
-pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<Fault, FaultSyntaxError> {
+pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxError> {
     if groups.is_empty() {
         return Err(FaultSyntaxError::NoGroups);
     }
     let parsed: Result<Vec<_>, _> = groups.iter().map(|text| group(text.as_ref())).collect();
-    Ok(Fault::Partition(parsed?))
+    Ok(LinkFault::Partition(parsed?))
 }
 
 /// Parses `1..3`: all bytes from node 1 to node 3 are dropped.
-pub fn cut(ends: &str) -> Result<Fault, FaultSyntaxError> {
+pub fn cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
     let wrong = || FaultSyntaxError::Cut(ends.to_owned());
     let (from, to) = ends.split_once("..").ok_or_else(wrong)?;
-    Ok(Fault::Cut {
+    Ok(LinkFault::Cut {
         from: node(from)?,
         to: node(to)?,
     })
 }
 
 /// Parses `1=2` and `200ms`: all bytes between nodes 1 and 2 are delayed.
-pub fn slow(ends: &str, delay: &str) -> Result<Fault, FaultSyntaxError> {
+pub fn slow(ends: &str, delay: &str) -> Result<LinkFault, FaultSyntaxError> {
     let ((a, b), delay) = (pair(ends)?, parse_duration(delay)?);
-    Ok(Fault::Slow { a, b, delay })
+    Ok(LinkFault::Slow { a, b, delay })
 }
 
 fn pair(ends: &str) -> Result<(NodeId, NodeId), FaultSyntaxError> {
@@ -361,7 +347,7 @@ mod tests {
 
     #[test]
     fn cuts_are_read() {
-        let expected = Fault::Cut {
+        let expected = LinkFault::Cut {
             from: NodeId(1),
             to: NodeId(3),
         };
@@ -373,7 +359,7 @@ mod tests {
 
     #[test]
     fn slow_links_are_read() {
-        let expected = Fault::Slow {
+        let expected = LinkFault::Slow {
             a: NodeId(1),
             b: NodeId(2),
             delay: Duration::from_millis(200),

@@ -13,7 +13,7 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::tables;
 use crate::supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
-    LaunchRequest, LinkMode, NodeState, NodeView, Problem, locate, refuse_contradiction,
+    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, locate, refuse_contradiction,
     stuck_groups,
 };
 
@@ -116,10 +116,9 @@ async fn until_ready(
     }
 }
 
-/// Only faults of the links between nodes have an id.
 fn has_lasting_link_fault(status: &ClusterStatus) -> bool {
     let mut faults = status.faults.iter();
-    faults.any(|fault| fault.id.is_some() && fault.ends_in_ms.is_none())
+    faults.any(|fault| matches!(fault.fault, Fault::Link(_)) && fault.ends_in_ms.is_none())
 }
 
 /// One line for each node that is not ready.

@@ -199,7 +199,7 @@ pub fn describe(event: &ClusterEvent, style: Style) -> Option<String> {
         }
         ClusterEvent::LeaderChanged { leader: None, .. } => String::from("metadata leader: none"),
         ClusterEvent::FaultsChanged { faults } if faults.is_empty() => {
-            String::from("links: healed")
+            String::from("faults: healed")
         }
         ClusterEvent::FaultsChanged { faults } => format!("active faults: {}", faults.join("; ")),
         ClusterEvent::Stopping { running } if running.is_empty() => return None,

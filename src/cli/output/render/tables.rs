@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use super::{Style, Table, Tone};
 use crate::cli::output::advice::command;
 use crate::model::{NodeId, PortPlan, ReplicaRole};
-use crate::supervisor::{ClusterState, ClusterStatus, FaultView, NodeState, NodeView, escape};
+use crate::supervisor::{
+    ActiveFault, ClusterState, ClusterStatus, Fault, NodeState, NodeView, escape,
+};
 
 /// Describes a cluster: a headline, its nodes, and its faults and problems.
 pub fn status(status: &ClusterStatus, style: Style) -> String {
@@ -76,7 +78,7 @@ fn death(cluster: &str, node: &NodeView, style: Style) -> String {
 }
 
 /// When a fault ends, or the command that ends it.
-pub fn ends(cluster: &str, fault: &FaultView) -> String {
+pub fn ends(cluster: &str, fault: &ActiveFault) -> String {
     fault.ends_in_ms.map_or_else(
         || format!("until {}", ending_command(cluster, fault)),
         |ms| format!("for another {:.1} s", ms / 1e3),
@@ -84,12 +86,10 @@ pub fn ends(cluster: &str, fault: &FaultView) -> String {
 }
 
 /// The command that ends a fault.
-pub fn ending_command(cluster: &str, fault: &FaultView) -> String {
-    let node = fault.fault.split_once(' ').map(|(_, node)| node);
-    let words = match (fault.fault.split(' ').next(), node) {
-        (Some("kill" | "stop"), Some(node)) => format!("start {node}"),
-        (Some("pause"), Some(node)) => format!("resume {node}"),
-        _ => String::from("net heal"),
+pub fn ending_command(cluster: &str, fault: &ActiveFault) -> String {
+    let words = match fault.fault {
+        Fault::Process(node, fault) => format!("{} {node}", fault.undo()),
+        _ => format!("heal {}", fault.id),
     };
     command(cluster, &words)
 }

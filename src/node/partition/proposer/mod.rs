@@ -253,6 +253,8 @@ impl Proposer {
                     self.last_rejection.note();
                     return reject(append, ResponseError::NotLeaderOrFollower);
                 }
+                Ok(SequenceCheck::Duplicate(_)) if planted_bugs::planted(Bug::RetryStoredAgain) => {
+                }
                 Ok(SequenceCheck::Duplicate(offset)) => {
                     return self.confirm_duplicate(append, offset, min_isr);
                 }

@@ -24,15 +24,15 @@ use crate::client::producer::Acks;
 use crate::model::{Capability, NodeId};
 use crate::scenarios::error::ScenarioError;
 use crate::scenarios::history::{
-    ClientKind, FaultId, FaultKind, MinimumEvidence, Phase, TopicPartition,
+    ClientKind, FaultKind, FaultNumber, MinimumEvidence, Phase, TopicPartition,
 };
-use crate::scenarios::nemesis::has_all_classes;
 use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::scenarios::workload::{
     GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal,
 };
+use crate::supervisor::{DiskFault, Fault, LinkFault, has_all_classes};
 use moves::TimedMove;
-use round::{ChaosFault, ChaosRound, DiskFault, TimedFault};
+use round::{ChaosRound, TimedFault};
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[
@@ -222,7 +222,13 @@ async fn create_again_behind_cut(
         .map(|partition| (ClientKind::ReadCommitted, partition))
         .collect();
     run.blocked = Some(run.except_gaps(CUT_FOLLOWER).only(&readers));
-    let cut = run.nemesis()?.cut(leader, node).await?;
+    let cut = run
+        .nemesis()?
+        .inject(Fault::Link(LinkFault::Cut {
+            from: leader,
+            to: node,
+        }))
+        .await?;
     operator.create_again_through(leader, run.limit()).await?;
     run.acks("load while the link is cut").await?;
     run.end(cut).await?;
@@ -257,8 +263,8 @@ async fn run_round(
 /// Runs a round until its last fault has ended.
 async fn inject_and_revert(run: &mut ScenarioRun, round: &ChaosRound) -> Result<(), ScenarioError> {
     let began = run.now();
-    let mut waiting = round.acts.iter().copied().peekable();
-    let mut at_work: Vec<(Duration, FaultId)> = Vec::new();
+    let mut waiting = round.acts.iter().peekable();
+    let mut at_work: Vec<(Duration, FaultNumber)> = Vec::new();
     loop {
         let ending = at_work.iter().map(|(ends, _)| *ends).min();
         let beginning = waiting.peek().map(|timed| timed.begins);
@@ -278,16 +284,10 @@ async fn inject_and_revert(run: &mut ScenarioRun, round: &ChaosRound) -> Result<
     }
 }
 
-async fn begin(run: &mut ScenarioRun, timed: TimedFault) -> Result<FaultId, ScenarioError> {
+async fn begin(run: &mut ScenarioRun, timed: &TimedFault) -> Result<FaultNumber, ScenarioError> {
     let lasts = timed.ends.saturating_sub(timed.begins).as_millis();
     run.step(&format!("{} for {lasts} ms", timed.act));
-    let nemesis = run.nemesis()?;
-    match timed.act {
-        ChaosFault::Kill(node) => nemesis.begin_early(FaultKind::Kill, node).await,
-        ChaosFault::Pause(node) => nemesis.begin_early(FaultKind::Pause, node).await,
-        ChaosFault::Cut(from, to) => nemesis.cut(from, to).await,
-        ChaosFault::Slow(a, b, by) => nemesis.slow(a, b, by).await,
-    }
+    run.nemesis()?.inject(timed.act.clone()).await
 }
 
 /// Damages or removes the data of one node. A node that does not have a file of each class
@@ -301,16 +301,9 @@ async fn break_disk(
     let kill = nemesis.kill(&[node]).await?;
     let dir = nemesis.handle()?.dir().node_data(node);
     let whole = has_all_classes(&dir).unwrap_or(false);
-    let (fault, what) = match act {
-        DiskFault::Damage(class, seed) if whole => {
-            let fault = nemesis.damage_disk(node, class, seed).await?;
-            (fault, format!("damage the {class} of {node}"))
-        }
-        DiskFault::Damage(..) | DiskFault::Lose => {
-            let fault = nemesis.lose_disk(node).await?;
-            (fault, format!("remove the disk of {node}"))
-        }
-    };
+    let fault = Fault::Disk(node, if whole { act } else { DiskFault::Loss });
+    let what = fault.to_string();
+    let fault = nemesis.inject(fault).await?;
     nemesis.end_early(kill).await?;
     nemesis.end_early(fault).await?;
     run.step(&what);

@@ -1,6 +1,5 @@
 //! Draws the faults of a round.
 
-use std::fmt;
 use std::time::Duration;
 
 use rand::Rng;
@@ -8,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use crate::model::NodeId;
-use crate::scenarios::nemesis::FileClass;
+use crate::supervisor::{DiskFault, Fault, FileClass, LinkFault, ProcessFault};
 
 /// Number of faults in a round.
 const FAULTS: std::ops::RangeInclusive<usize> = 2..=5;
@@ -23,26 +22,10 @@ pub const MOVES_BACK_AT: Duration = Duration::from_secs(1);
 /// From the request for a move until its source fails, in ms.
 const COPY_FAILS_AFTER: std::ops::Range<u64> = 200..1200;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChaosFault {
-    Kill(NodeId),
-    Pause(NodeId),
-    /// Drops all data from the first node to the second.
-    Cut(NodeId, NodeId),
-    Slow(NodeId, NodeId, Duration),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiskFault {
-    Lose,
-    /// The seed chooses the damaged position.
-    Damage(FileClass, u64),
-}
-
 /// A fault with its start and end, both relative to the start of the round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimedFault {
-    pub act: ChaosFault,
+    pub act: Fault,
     pub begins: Duration,
     pub ends: Duration,
 }
@@ -95,7 +78,10 @@ fn faults_of_copy(
 ) -> Vec<TimedFault> {
     let fails_at = MOVES_BACK_AT + Duration::from_millis(rng.random_range(COPY_FAILS_AFTER));
     let mut faults = vec![TimedFault {
-        act: [ChaosFault::Kill(source), ChaosFault::Pause(source)][rng.random_range(0..2)],
+        act: Fault::Process(
+            source,
+            [ProcessFault::Kill, ProcessFault::Pause][rng.random_range(0..2)],
+        ),
         begins: fails_at,
         ends: fails_at + Duration::from_millis(rng.random_range(LASTS)),
     }];
@@ -105,11 +91,17 @@ fn faults_of_copy(
         ends: fails_at,
     };
     let absent = rng.random_bool(0.5).then(|| free.pop()).flatten();
-    faults.extend(absent.map(|node| until_failure(ChaosFault::Kill(node), Duration::ZERO)));
+    faults.extend(
+        absent.map(|node| until_failure(Fault::Process(node, ProcessFault::Kill), Duration::ZERO)),
+    );
     for node in nodes.iter().filter(|node| **node != source) {
         let by = Duration::from_millis(rng.random_range(SLOW_BY));
         faults.push(until_failure(
-            ChaosFault::Slow(source, *node, by),
+            Fault::Link(LinkFault::Slow {
+                a: source,
+                b: *node,
+                delay: by,
+            }),
             MOVES_BACK_AT,
         ));
     }
@@ -120,9 +112,9 @@ fn disk_act(rng: &mut StdRng) -> DiskFault {
     let class = FileClass::ALL[rng.random_range(0..FileClass::ALL.len())];
     let seed = rng.random();
     if rng.random_bool(0.5) {
-        DiskFault::Lose
+        DiskFault::Loss
     } else {
-        DiskFault::Damage(class, seed)
+        DiskFault::Damage { class, seed }
     }
 }
 
@@ -133,29 +125,22 @@ fn timed(rng: &mut StdRng, nodes: &[NodeId], free: &mut Vec<NodeId>) -> TimedFau
     let to = (from + rng.random_range(1..nodes.len())) % nodes.len();
     let (from, to) = (nodes[from], nodes[to]);
     let act = match (rng.random_range(0..4), free.last()) {
-        (0, Some(node)) => ChaosFault::Kill(*node),
-        (1, Some(node)) => ChaosFault::Pause(*node),
-        (2, _) => ChaosFault::Slow(from, to, Duration::from_millis(rng.random_range(SLOW_BY))),
-        _ => ChaosFault::Cut(from, to),
+        (0, Some(node)) => Fault::Process(*node, ProcessFault::Kill),
+        (1, Some(node)) => Fault::Process(*node, ProcessFault::Pause),
+        (2, _) => Fault::Link(LinkFault::Slow {
+            a: from,
+            b: to,
+            delay: Duration::from_millis(rng.random_range(SLOW_BY)),
+        }),
+        _ => Fault::Link(LinkFault::Cut { from, to }),
     };
-    if matches!(act, ChaosFault::Kill(_) | ChaosFault::Pause(_)) {
+    if matches!(act, Fault::Process(..)) {
         free.pop();
     }
     TimedFault {
         act,
         begins: Duration::from_millis(begins),
         ends: Duration::from_millis(ends),
-    }
-}
-
-impl fmt::Display for ChaosFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Kill(node) => write!(f, "kill {node}"),
-            Self::Pause(node) => write!(f, "pause {node}"),
-            Self::Cut(from, to) => write!(f, "cut {from}..{to}"),
-            Self::Slow(a, b, by) => write!(f, "slow {a}={b} by {} ms", by.as_millis()),
-        }
     }
 }
 
@@ -183,8 +168,8 @@ mod tests {
     fn no_process_is_ended_or_stopped_twice_in_a_round() {
         for round in rounds(3) {
             let acts = round.acts.iter().filter_map(|timed| match timed.act {
-                ChaosFault::Kill(node) | ChaosFault::Pause(node) => Some(node),
-                ChaosFault::Cut(..) | ChaosFault::Slow(..) => None,
+                Fault::Process(node, _) => Some(node),
+                _ => None,
             });
             let mut nodes: Vec<NodeId> = acts.chain(round.disk.map(|(node, _)| node)).collect();
             let all = nodes.len();

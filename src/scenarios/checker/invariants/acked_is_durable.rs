@@ -9,7 +9,9 @@ use super::{offsets, ranges};
 use crate::model::NodeId;
 use crate::scenarios::checker::facts::{AckedValue, ContentKind, HistoryIndex, PresenceOnReplicas};
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{Fault, History, Micros, ReadAnswer, ReplicaRead, TopicPartition};
+use crate::scenarios::history::{
+    History, Micros, ReadAnswer, RecordedFault, ReplicaRead, TopicPartition,
+};
 use crate::scenarios::metrics::stops;
 
 /// Reports each acked value that a replica lacks, and each replica that could not be read
@@ -49,7 +51,7 @@ fn acks_without_majority(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'
     // The history does not say where the replicas of a topic that moves were at that time.
     for ack in acks.filter(|ack| !history.topics[ack.partition.0 as usize].moves) {
         let sent = facts.first_of(ack).sent;
-        let lasts = |fault: &&Fault| {
+        let lasts = |fault: &&RecordedFault| {
             fault.proven.as_ref().is_some_and(|proven| proven.at < sent)
                 && fault.ended.is_some_and(|ended| ack.answered < ended)
         };

@@ -14,10 +14,10 @@ use crate::model::NodeId;
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{
     AssignmentId, BatchIdentity, ClientId, Commit, CommitOutcome, CommittedOffset, EndReason,
-    Event, Expectation, ExpectationResult, FaultBegan, FaultEnded, FaultId, FaultKind, FaultProven,
-    Healed, History, MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent, PartitionSeen,
-    Phase, PhaseMark, ProduceAttempt, ProduceOutcome, Read, ReadAnswer, Records, ReplicaRead,
-    ScenarioEnd, Topic, TopicPartition, TopicSeen, ValueId, ValueRange,
+    Event, Expectation, ExpectationResult, FaultBegan, FaultEnded, FaultKind, FaultNumber,
+    FaultProven, Healed, History, MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent,
+    PartitionSeen, Phase, PhaseMark, ProduceAttempt, ProduceOutcome, Read, ReadAnswer, Records,
+    ReplicaRead, ScenarioEnd, Topic, TopicPartition, TopicSeen, ValueId, ValueRange,
 };
 
 /// The longest time between the instant of an operation and its send or response, in microseconds.
@@ -183,7 +183,7 @@ impl World {
     }
 
     fn kill(&mut self) {
-        let (at, node, fault) = (self.at(), NodeId(1), FaultId(1));
+        let (at, node, fault) = (self.at(), NodeId(1), FaultNumber(1));
         self.phase(Phase::During);
         self.push(Event::FaultBegan(FaultBegan {
             at,
@@ -209,7 +209,7 @@ impl World {
 
     fn heal(&mut self) {
         let at = self.at();
-        let fault = FaultId(1);
+        let fault = FaultNumber(1);
         self.push(Event::FaultEnded(FaultEnded { at, fault }));
         self.phase(Phase::After);
     }

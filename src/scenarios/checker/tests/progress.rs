@@ -9,7 +9,7 @@ use crate::scenarios::checker::findings::InvariantResult::{self, Failed, Passed,
 use crate::scenarios::checker::{InvariantReport, check_history};
 use crate::scenarios::history::{
     ClientId, ClientKind, ClientSpan, CommitOutcome, DelaySource, EndReason, Event, FaultBegan,
-    FaultEnded, FaultId, FaultKind, GapException, GapLimits, History, LoadClient, MachineDelay,
+    FaultEnded, FaultKind, FaultNumber, GapException, GapLimits, History, LoadClient, MachineDelay,
     MemberLost, Micros, NodeChange, NodeEvent, ProduceAttempt, ProduceOutcome, StableRead, Topic,
     Transaction, TransactionOutcome, ValueId, ValueRange,
 };
@@ -189,7 +189,7 @@ fn a_group_gets_its_session_timeout_only_for_a_lost_member() {
 #[test]
 fn only_the_time_without_a_majority_does_not_count() {
     let killed = |nodes: usize, until| {
-        let fault = FaultId(0);
+        let fault = FaultNumber(0);
         let history = outage().event(Event::FaultBegan(FaultBegan {
             at: ms(200),
             fault,
@@ -318,7 +318,7 @@ fn an_interrupted_run_says_nothing_about_gaps() {
 #[test]
 fn a_consumer_of_one_replica_is_excused_only_while_that_node_is_down() {
     let starving_with_a_kill_of = |killed: NodeId, (ready, read_at): (u64, u64)| {
-        let (node, fault) = (NODES[0], FaultId(0));
+        let (node, fault) = (NODES[0], FaultNumber(0));
         let stable = |at, records: &[(i64, u64)]| {
             let answered = ms(at);
             let records = read(0, answered.0, 1, records).records().unwrap().clone();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::*;
 use crate::model::NodeId;
 use crate::scenarios::history::{
-    ClientId, ClientSpan, Event, FaultBegan, FaultEnded, FaultId, FaultKind, Header, Healed,
+    ClientId, ClientSpan, Event, FaultBegan, FaultEnded, FaultKind, FaultNumber, Header, Healed,
     LoadClient, LogEnd, MetadataSeen, Milestone, MinimumEvidence, NodeChange, NodeEvent,
     PartitionSeen, ProduceAttempt, ProduceOutcome, Records, ReplicaRead, Topic, TopicPartition,
     TopicSeen, VERSION, ValueId, ValueRange,
@@ -111,7 +111,7 @@ impl TestHistory {
     }
 
     fn fault(self, at: u64, kind: FaultKind, nodes: &[u64], edges: &[(u64, u64)]) -> Self {
-        let fault = FaultId(self.0.faults.len() as u32);
+        let fault = FaultNumber(self.0.faults.len() as u32);
         let edges = edges.iter().map(|(a, b)| (NodeId(*a), NodeId(*b)));
         let edges = edges.collect();
         self.with(Event::FaultBegan(FaultBegan {
@@ -371,7 +371,7 @@ fn a_fault_that_comes_after_the_failover_does_not_undo_it() {
         .acks(&second, 2)
         .with(Event::FaultEnded(FaultEnded {
             at: ms(1000),
-            fault: FaultId(0),
+            fault: FaultNumber(0),
         }))
         .acks(&[4970, 4990], 2)
         .fault(5000, FaultKind::Kill, &[2], &[])

@@ -124,12 +124,12 @@ fn timeline(report: &ApplicationReport) -> Markup {
 fn described(fault: &FaultPeriod) -> String {
     let lasted = fault
         .ended
-        .filter(|_| !fault.kills_application)
+        .filter(|_| !fault.fault.is_instant())
         .map(|ended| format!(", for {}", moment(ended.saturating_sub(fault.began))));
     let election = fault
         .election
         .map(|took| format!("; new leader after {}", moment(took)));
-    [Some(fault.name.clone()), lasted, election]
+    [Some(fault.fault.to_string()), lasted, election]
         .into_iter()
         .flatten()
         .collect()
@@ -168,8 +168,9 @@ fn faults(traffic: &Traffic, axis: Axis) -> TimelinePart {
         @for (fault, next) in traffic.faults.iter().zip(next) {
             @let (x, width) = extent(fault, axis);
             rect.bar.broken x=(n(x)) width=(n(width)) height="16" rx="2" { title { (described(fault)) } }
-            @if fitting(&fault.name, (next - x).max(ROW)) == fault.name {
-                text.within x=(n(x + 6.0)) y="12" { (fault.name) }
+            @let name = fault.fault.to_string();
+            @if fitting(&name, (next - x).max(ROW)) == name {
+                text.within x=(n(x + 6.0)) y="12" { (name) }
             }
             @if let Some(took) = fault.election {
                 @let width = (axis.x(Micros::of(fault.began + took)) - x).max(3.0);

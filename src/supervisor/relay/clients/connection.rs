@@ -19,13 +19,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
-use super::fault::{ActiveClientFault, ClientEffect, ClientFault};
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
 use super::recorder::SharedRecorder;
 use super::rewrite::{self, Rejection};
 use crate::model::defaults::{FIRST_FRAME_DEADLINE, MAX_FRAME_BYTES};
 use crate::model::{ClientListener, NodeId};
 use crate::protocol::frame::{self, RequestHead};
+use crate::supervisor::api::{ClientEffect, ClientFault};
+use crate::supervisor::{Fault, FaultId};
 
 /// The first byte of a TLS handshake. A Kafka frame that began with it would have 369 MB.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -45,6 +46,14 @@ pub struct ClientRoute {
     pub listener: ClientListener,
     pub faults: watch::Sender<Vec<ActiveClientFault>>,
     pub recorder: SharedRecorder,
+}
+
+#[derive(Debug, Clone)]
+pub struct ActiveClientFault {
+    pub id: FaultId,
+    pub fault: ClientFault,
+    /// The number of requests to which the fault was applied.
+    pub used: u32,
 }
 
 struct ClientConnection {
@@ -312,7 +321,7 @@ impl ClientConnection {
     ) -> Option<T> {
         let mut result = None;
         self.route.faults.send_if_modified(|faults| {
-            let used_up = faults.extract_if(.., |ActiveClientFault { fault, used, .. }| {
+            let used_up = faults.extract_if(.., |ActiveClientFault { id, fault, used }| {
                 let Some(filter) = fault.effect.filter() else {
                     return false;
                 };
@@ -320,14 +329,25 @@ impl ClientConnection {
                     result = apply(&fault.effect);
                     if result.is_some() {
                         *used = used.saturating_add(1);
-                        self.route.recorder.lock().begin_fault(&fault.to_string());
+                        self.note_hit(*id, fault);
                     }
                 }
                 filter.count == Some(*used)
             });
-            used_up.count() > 0
+            used_up
+                .inspect(|used| self.route.recorder.lock().note_used_fault(used.id))
+                .count()
+                > 0
         });
         result
+    }
+
+    /// The recording has a client fault from the first connection or request that it hits.
+    fn note_hit(&self, id: FaultId, fault: &ClientFault) {
+        self.route
+            .recorder
+            .lock()
+            .begin_fault(id, Fault::Client(fault.clone()));
     }
 
     fn is_hit_by(&self, fault: &ClientFault) -> bool {
@@ -344,9 +364,12 @@ impl ClientConnection {
 
     fn has(&self, effect: &ClientEffect) -> bool {
         let faults = self.route.faults.borrow();
-        faults
+        let hits = faults
             .iter()
-            .any(|it| it.fault.effect == *effect && self.is_hit_by(&it.fault))
+            .filter(|active| active.fault.effect == *effect && self.is_hit_by(&active.fault));
+        hits.inspect(|active| self.note_hit(active.id, &active.fault))
+            .count()
+            > 0
     }
 
     fn drops(&self, cut: &ClientEffect) -> bool {
@@ -357,10 +380,15 @@ impl ClientConnection {
 
     fn delay(&self) -> Duration {
         let faults = self.route.faults.borrow();
-        let delays = faults.iter().filter_map(|it| match it.fault.effect {
-            ClientEffect::Slow(delay) if self.is_hit_by(&it.fault) => Some(delay),
-            _ => None,
-        });
+        let delays = faults
+            .iter()
+            .filter_map(|active| match active.fault.effect {
+                ClientEffect::Slow(delay) if self.is_hit_by(&active.fault) => {
+                    self.note_hit(active.id, &active.fault);
+                    Some(delay)
+                }
+                _ => None,
+            });
         delays.max().unwrap_or_default()
     }
 

@@ -9,27 +9,24 @@
 //! ```
 
 mod connection;
-pub mod fault;
 mod observer;
 pub mod recorder;
 mod rewrite;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use super::peers::{FaultError, MAX_DELAY, MAX_FAULTS};
+use self::connection::ActiveClientFault;
 use super::runtime::RelayRuntime;
 use crate::model::{ClientListener, ClusterSpec, NodeId};
 use crate::ports::{BindError, accept, bind_address};
-use crate::supervisor::api::{ControlError, ControlErrorCode, FaultView, Problem};
+use crate::supervisor::FaultId;
+use crate::supervisor::api::{ClientFault, ControlError, ControlErrorCode, Problem};
 use connection::ClientRoute;
-use fault::{ActiveClientFault, ClientEffect, ClientFault};
 use recorder::SharedRecorder;
 
 #[derive(Debug)]
@@ -98,50 +95,19 @@ impl ClientRelays {
         self.open.remove(&node);
     }
 
-    pub fn apply(&self, fault: ClientFault, lasting: Option<Duration>) -> Result<(), FaultError> {
-        if let ClientEffect::Slow(delay) = fault.effect
-            && (delay.is_zero() || delay > MAX_DELAY)
-        {
-            return Err(FaultError::Delay(delay));
-        }
-        if self.faults.borrow().len() >= MAX_FAULTS {
-            return Err(FaultError::TooMany(MAX_FAULTS));
-        }
-        let end = |lasting| {
-            Instant::now()
-                .checked_add(lasting)
-                .ok_or(FaultError::TooLong(lasting))
-        };
-        let until = lasting.map(end).transpose()?;
-
-        let active = ActiveClientFault {
-            fault,
-            until,
-            used: 0,
-        };
-        self.faults.send_modify(|faults| faults.push(active));
-        Ok(())
-    }
-
-    pub fn end_faults(&self, ends: impl Fn(&ActiveClientFault) -> bool) {
+    pub fn add_fault(&self, id: FaultId, fault: ClientFault) {
         self.faults
-            .send_if_modified(|faults| faults.extract_if(.., |it| ends(it)).count() > 0);
+            .send_modify(|faults| faults.push(ActiveClientFault { id, fault, used: 0 }));
     }
 
-    pub fn faults(&self) -> Vec<ActiveClientFault> {
-        self.faults.borrow().clone()
+    pub fn remove_fault(&self, id: FaultId) {
+        self.faults
+            .send_if_modified(|faults| faults.extract_if(.., |fault| fault.id == id).count() > 0);
     }
 
-    /// Updates the faults in the recording. A fault for requests counts from the first one that it hits.
-    pub fn record_faults(&self, active: &[FaultView]) {
-        let faults = self.faults.borrow();
-        let unused = faults
-            .iter()
-            .filter(|it| it.used == 0 && it.fault.effect.filter().is_some());
-        let unused: Vec<String> = unused.map(|it| it.fault.to_string()).collect();
-        let names = active.iter().filter(|it| !unused.contains(&it.fault));
-        let names: Vec<&str> = names.map(|it| it.fault.as_str()).collect();
-        self.recorder.lock().set_faults(&names);
+    /// False once the fault has hit as many requests as its count allows.
+    pub fn has_fault(&self, id: FaultId) -> bool {
+        self.faults.borrow().iter().any(|fault| fault.id == id)
     }
 
     pub fn watch(&self) -> watch::Receiver<Vec<ActiveClientFault>> {

@@ -5,9 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::client::producer::now_ms;
+use crate::model::NodeId;
 use crate::supervisor::api::traffic::{
     Activity, Client, FaultPeriod, Incident, IncidentKind, Partition, Traffic,
 };
+use crate::supervisor::{Fault, FaultId};
 
 /// Room for about a million batches, fetches and commits.
 const MAX_BYTES: usize = 192 << 20;
@@ -120,48 +122,49 @@ impl TrafficRecorder {
         });
     }
 
-    /// Does nothing if the fault is active.
-    pub fn begin_fault(&mut self, name: &str) {
-        let mut faults = self.traffic.faults.iter();
-        if !faults.any(|it| it.ended.is_none() && it.name == name) {
-            let fault = FaultPeriod {
-                name: name.to_owned(),
+    /// Does nothing if the fault has begun.
+    pub fn begin_fault(&mut self, id: FaultId, fault: Fault) {
+        if self.period(id).is_none() {
+            let period = FaultPeriod {
+                id,
+                fault,
                 began: self.now(),
-                ..FaultPeriod::default()
+                ended: None,
+                election: None,
             };
-            self.record(0, |traffic| traffic.faults.push(fault));
+            self.record(0, |traffic| traffic.faults.push(period));
         }
     }
 
-    /// Begins these faults, and ends all others.
-    pub fn set_faults(&mut self, active: &[&str]) {
+    pub fn end_fault(&mut self, id: FaultId) {
         let now = self.now();
-        for fault in &mut self.traffic.faults {
-            if !active.contains(&fault.name.as_str()) {
-                fault.ended.get_or_insert(now);
-            }
-        }
-        for name in active {
-            self.begin_fault(name);
+        if let Some(period) = self.period(id) {
+            period.ended = Some(now);
         }
     }
 
-    pub fn note_election(&mut self, fault: &str, took: Duration) {
-        if let Some(fault) = self.traffic.faults.iter_mut().rfind(|it| it.name == fault) {
-            fault.election = Some(took);
+    pub fn note_used_fault(&mut self, id: FaultId) {
+        self.activity.used_fault = Some(id);
+    }
+
+    /// Removes a fault that has had no effect.
+    pub fn forget_fault(&mut self, id: FaultId) {
+        self.traffic.faults.retain(|period| period.id != id);
+    }
+
+    /// Records the time until a new leader, for the last process fault of the old one.
+    pub fn note_election(&mut self, old_leader: NodeId, took: Duration) {
+        let hit_leader = |period: &&mut FaultPeriod| matches!(period.fault, Fault::Process(node, _) if node == old_leader);
+        if let Some(period) = self.traffic.faults.iter_mut().rfind(hit_leader) {
+            period.election = Some(took);
         }
     }
 
-    pub fn note_application_kill(&mut self) {
-        let began = self.now();
-        let fault = FaultPeriod {
-            name: String::from("app-kill"),
-            began,
-            ended: Some(began),
-            election: None,
-            kills_application: true,
-        };
-        self.record(0, |traffic| traffic.faults.push(fault));
+    fn period(&mut self, id: FaultId) -> Option<&mut FaultPeriod> {
+        self.traffic
+            .faults
+            .iter_mut()
+            .rfind(|period| period.id == id)
     }
 }
 

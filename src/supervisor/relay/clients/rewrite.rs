@@ -13,9 +13,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::fault::RequestFilter;
 use crate::model::{ClientListener, NodeId};
 use crate::protocol::api::supported_api;
+use crate::supervisor::api::RequestFilter;
 
 /// All other requests and their responses pass without being decoded.
 const DECODED: [ApiKey; 11] = [

@@ -18,13 +18,13 @@ use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::edge::EdgeState;
-use super::fault::{Direction, LinkFault};
+use super::edge::{Direction, EdgeState};
 use super::stream_copier::{CopyEndpoints, StreamCopier};
+use crate::supervisor::api::LinkEffect;
 
 /// Timeout for dialling. On loopback it matters only if the backlog of the dialled node is full.
 const DIAL_DEADLINE: Duration = Duration::from_secs(5);
@@ -38,11 +38,30 @@ pub struct Route {
     pub resets_at_start: u64,
     /// The runtime for all connections that do not carry pings.
     pub data: Handle,
+    pub held: broadcast::Sender<HeldConnection>,
+}
+
+/// A new connection that a relay delays, blocks or resets.
+#[derive(Debug, Clone, Copy)]
+pub struct HeldConnection {
+    pub from: SocketAddr,
+    pub effect: LinkEffect,
 }
 
 /// Relays an accepted connection until it ends.
 pub async fn relay_connection(client: TcpStream, mut route: Route) {
-    route.resets_at_start = route.state.borrow_and_update().resets;
+    let EdgeState {
+        forward: effect,
+        resets,
+        ..
+    } = *route.state.borrow_and_update();
+    route.resets_at_start = resets;
+    if effect != LinkEffect::Pass
+        && let Ok(from) = client.peer_addr()
+    {
+        // This fails only if no probe waits for it.
+        let _ = route.held.send(HeldConnection { from, effect });
+    }
     let interrupted = route.clone();
     tokio::select! {
         biased;
@@ -109,7 +128,7 @@ async fn wait_until_open(
     state: &mut watch::Receiver<EdgeState>,
 ) -> io::Result<TcpStream> {
     let now = *state.borrow_and_update();
-    if now.forward == LinkFault::Pass && now.backward == LinkFault::Pass {
+    if now.forward == LinkEffect::Pass && now.backward == LinkEffect::Pass {
         return Ok(client);
     }
     tokio::select! {
@@ -128,9 +147,9 @@ async fn wait_until_passable(state: &mut watch::Receiver<EdgeState>, direction: 
         let fault = state.borrow_and_update().of(direction);
         let late = async {
             match fault {
-                LinkFault::Pass | LinkFault::Rate(_) => {}
-                LinkFault::Delay(delay) => sleep(delay).await,
-                LinkFault::Jam | LinkFault::Drop | LinkFault::Reset => std::future::pending().await,
+                LinkEffect::Pass => {}
+                LinkEffect::Delay(delay) => sleep(delay).await,
+                LinkEffect::Drop | LinkEffect::Reset => std::future::pending().await,
             }
         };
         tokio::select! {

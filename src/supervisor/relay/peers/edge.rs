@@ -5,15 +5,14 @@ use std::net::SocketAddr;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::debug;
 
-use super::connection::{Route, prepare, relay_connection};
-use super::fault::{Direction, LinkFault};
-
+use super::connection::{HeldConnection, Route, prepare, relay_connection};
 use crate::ports::ACCEPT_PAUSE;
+use crate::supervisor::api::LinkEffect;
 
 /// Maximum number of connections of one relay. Normally there are two. During a cut there are more,
 /// because the node dials again.
@@ -22,46 +21,46 @@ const MAX_CONNECTIONS: usize = 128;
 /// The faults of a relay, in both directions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EdgeState {
-    pub forward: LinkFault,
-    pub backward: LinkFault,
+    pub forward: LinkEffect,
+    pub backward: LinkEffect,
     /// How many times all connections were reset.
     pub resets: u64,
 }
 
 impl EdgeState {
     const NO_FAULTS: Self = Self {
-        forward: LinkFault::Pass,
-        backward: LinkFault::Pass,
+        forward: LinkEffect::Pass,
+        backward: LinkEffect::Pass,
         resets: 0,
     };
 
-    pub fn of(&self, direction: Direction) -> LinkFault {
+    pub fn of(&self, direction: Direction) -> LinkEffect {
         match direction {
             Direction::Forward => self.forward,
             Direction::Backward => self.backward,
         }
     }
 
-    pub fn has(&self, fault: LinkFault) -> bool {
+    pub fn has(&self, fault: LinkEffect) -> bool {
         self.forward == fault || self.backward == fault
     }
 
     /// Whether a connection must be closed. `resets_at_start` is the value of `resets` when the
     /// connection began.
     pub fn ends(&self, resets_at_start: u64) -> bool {
-        self.resets != resets_at_start || self.has(LinkFault::Reset)
+        self.resets != resets_at_start || self.has(LinkEffect::Reset)
     }
 
     /// Returns the state with new faults. Dropped bytes are lost, so when a drop ends, the
     /// connections that existed during it are reset.
-    fn with_faults(self, forward: LinkFault, backward: LinkFault) -> Self {
-        let healed = |before, after| before == LinkFault::Drop && after != LinkFault::Drop;
+    fn with_faults(self, forward: LinkEffect, backward: LinkEffect) -> Self {
+        let healed = |before, after| before == LinkEffect::Drop && after != LinkEffect::Drop;
         let mut next = Self {
             forward,
             backward,
             resets: self.resets,
         };
-        let began = next.has(LinkFault::Reset) && !self.has(LinkFault::Reset);
+        let began = next.has(LinkEffect::Reset) && !self.has(LinkEffect::Reset);
         if began || healed(self.forward, forward) || healed(self.backward, backward) {
             next.resets += 1;
         }
@@ -73,6 +72,7 @@ impl EdgeState {
 #[derive(Debug)]
 pub struct Relay {
     address: SocketAddr,
+    pub held: broadcast::Sender<HeldConnection>,
     _tasks: JoinSet<()>,
 }
 
@@ -95,7 +95,9 @@ impl Relay {
         debug!(%address, %upstream, "relay is listening");
         let (control, state) = watch::channel(EdgeState::NO_FAULTS);
         let mut tasks = JoinSet::new();
+        let held = broadcast::Sender::new(MAX_CONNECTIONS);
         let route = Route {
+            held: held.clone(),
             upstream,
             state,
             resets_at_start: 0,
@@ -104,6 +106,7 @@ impl Relay {
         tasks.spawn(serve(listener, route));
         let relay = Self {
             address,
+            held,
             _tasks: tasks,
         };
         Ok((relay, RelayControl(control)))
@@ -117,7 +120,7 @@ impl Relay {
 
 impl RelayControl {
     /// Sets the faults of both directions in one step, for existing and new connections.
-    pub fn set(&self, forward: LinkFault, backward: LinkFault) {
+    pub fn set(&self, forward: LinkEffect, backward: LinkEffect) {
         self.0.send_if_modified(|state| {
             let next = state.with_faults(forward, backward);
             std::mem::replace(state, next) != next
@@ -161,21 +164,31 @@ async fn accept(listener: &TcpListener) -> TcpStream {
     }
 }
 
+/// A direction through a relay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    /// From the node that dials to the node that is dialled.
+    Forward,
+    /// From the dialled node back to the node that dialled.
+    Backward,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_the_end_of_a_drop_and_a_reset_reset() {
-        use LinkFault::{Drop, Jam, Pass, Reset};
+        use LinkEffect::{Delay, Drop, Pass, Reset};
+        let slow = Delay(std::time::Duration::from_millis(1));
         let whole = EdgeState::NO_FAULTS;
         let dropped = whole.with_faults(Drop, Pass);
         assert_eq!(dropped.resets, 0);
         assert_eq!(dropped.with_faults(Drop, Drop).resets, 0);
-        assert_eq!(dropped.with_faults(Jam, Pass).resets, 1);
+        assert_eq!(dropped.with_faults(slow, Pass).resets, 1);
         assert_eq!(dropped.with_faults(Pass, Drop).resets, 1);
         assert_eq!(
-            whole.with_faults(Jam, Jam).with_faults(Pass, Pass).resets,
+            whole.with_faults(slow, slow).with_faults(Pass, Pass).resets,
             0
         );
         let reset = whole.with_faults(Reset, Reset);

@@ -8,10 +8,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::broadcast;
+use tokio::time::{Instant, timeout};
 
+use super::connection::HeldConnection;
 use crate::model::engine::PeerProtocol;
-use crate::model::{NodeId, NodeSpec, unseal};
+use crate::model::{Engine, NodeId, NodeSpec, unseal};
+use crate::supervisor::api::LinkEffect;
+use crate::supervisor::probe::loopback;
 use crate::supervisor::state_dir::ClusterDir;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -19,48 +24,116 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// An ApiVersions request of version 0.
 const API_VERSIONS: &[u8] = b"\0\0\0\x0a\0\x12\0\0\0\0\0\0\0\0";
 
+/// How long a relay may take to report a probe, on a busy machine.
+const HELD_WITHIN: Duration = Duration::from_secs(3);
+/// How long a probe that a relay has reported must get no answer. Working links answer in a few ms.
+const SILENT_FOR: Duration = Duration::from_millis(40);
+
+#[derive(Debug, thiserror::Error)]
+pub enum LinkProbeError {
+    #[error("no answer within {} ms", .0.as_millis())]
+    Silent(Duration),
+    #[error("the probe was answered")]
+    Answered,
+    #[error("the relay did not report the probe")]
+    NotHeld,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Proves the faults of one relay.
+#[derive(Debug, Clone)]
+pub struct RelayProbe {
+    /// The node that dials, and the node that is dialled.
+    pub edge: (NodeId, NodeId),
+    pub address: SocketAddr,
+    pub greeting: &'static [u8],
+    pub held: broadcast::Sender<HeldConnection>,
+}
+
+impl RelayProbe {
+    /// Fails unless the relay reports that it holds a new connection with this effect or a stronger one,
+    /// and no answer comes. Silence alone proves nothing: the machine may be busy, or the node down.
+    pub async fn confirm(&self, expected: LinkEffect) -> Result<(), LinkProbeError> {
+        let (mut reports, began) = (self.held.subscribe(), Instant::now());
+        // The address is needed even if a reset makes `connect` fail.
+        let socket = TcpSocket::new_v4()?;
+        socket.bind(loopback(0))?;
+        let own = socket.local_addr()?;
+        let reported = async {
+            let stream = socket.connect(self.address).await;
+            let is_proof =
+                |held: HeldConnection| held.from == own && held.effect.and(expected) == held.effect;
+            while !reports.recv().await.is_ok_and(is_proof) {}
+            stream
+        };
+        let stream = timeout(HELD_WITHIN, reported)
+            .await
+            .map_err(|_elapsed| LinkProbeError::NotHeld)?;
+        let answer = timeout(SILENT_FOR, async { greet(stream?, self.greeting).await }).await;
+        let is_due = matches!(expected, LinkEffect::Delay(delay) if began.elapsed() >= delay);
+        match answer {
+            Ok(Ok(())) if !is_due => Err(LinkProbeError::Answered),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Bytes to which a node of this engine answers.
+pub fn greeting(engine: &Engine) -> &'static [u8] {
+    match engine.file().and_then(|file| file.links.as_ref()) {
+        Some(links) if links.protocol == PeerProtocol::Kafka => API_VERSIONS,
+        _ => PREFACE,
+    }
+}
+
 /// The address at which `from` dials `to`, normally that of a relay, and the greeting to send there.
+/// Fails if the spec of `from` cannot be read, or does not name `to`.
 pub async fn target(
     dir: &ClusterDir,
     from: NodeId,
     to: NodeId,
-) -> Result<(SocketAddr, &'static [u8]), String> {
+) -> io::Result<(SocketAddr, &'static [u8])> {
     let path = dir.clone();
     let cluster = tokio::task::spawn_blocking(move || path.load_spec()).await;
     if let Ok(Ok(Some(cluster))) = cluster
-        && let Some(links) = cluster.engine.file().and_then(|file| file.links.as_ref())
+        && cluster
+            .engine
+            .file()
+            .is_some_and(|file| file.links.is_some())
     {
         let (address, _) = super::routes(&cluster.ports, &cluster.engine, (from, to))[0];
-        return Ok(match links.protocol {
-            PeerProtocol::Kafka => (address, API_VERSIONS),
-            PeerProtocol::Http2 => (address, PREFACE),
-        });
+        return Ok((address, greeting(&cluster.engine)));
     }
     let path = dir.node_spec(from);
     let text = tokio::fs::read_to_string(&path).await;
-    let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    let spec: NodeSpec = unseal(&text).map_err(|error| error.to_string())?;
+    let text =
+        text.map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))?;
+    let spec: NodeSpec = unseal(&text).map_err(io::Error::other)?;
     let peer = spec.peers.iter().find(|peer| peer.id == to);
-    let peer = peer.ok_or_else(|| format!("{to} is not a peer of {from}"))?;
+    let peer = peer.ok_or_else(|| io::Error::other(format!("{to} is not a peer of {from}")))?;
     Ok((peer.dial, PREFACE))
 }
 
-/// Sends a probe and waits for the answer; an error says what happened instead.
-pub async fn answers(address: SocketAddr, greeting: &[u8], within: Duration) -> Result<(), String> {
-    let answer = async {
-        let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(greeting).await?;
-        match stream.read(&mut [0; 9]).await? {
-            0 => Err(io::Error::other("the connection was closed")),
-            _ => Ok(()),
-        }
-    };
-    match tokio::time::timeout(within, answer).await {
-        Ok(answered) => answered.map_err(|error| error.to_string()),
-        Err(_elapsed) => Err(format!("no answer within {} ms", within.as_millis())),
-    }
+/// Sends a probe. Fails if the connection ends, or no answer comes in time.
+pub async fn answers(
+    address: SocketAddr,
+    greeting: &[u8],
+    within: Duration,
+) -> Result<(), LinkProbeError> {
+    let answer = async { greet(TcpStream::connect(address).await?, greeting).await };
+    Ok(timeout(within, answer)
+        .await
+        .map_err(|_elapsed| LinkProbeError::Silent(within))??)
 }
 
+async fn greet(mut stream: TcpStream, greeting: &[u8]) -> io::Result<()> {
+    stream.write_all(greeting).await?;
+    match stream.read(&mut [0; 9]).await? {
+        0 => Err(io::Error::other("the connection was closed")),
+        _ => Ok(()),
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,7 +146,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let silent = answers(addr, PREFACE, SOON).await.unwrap_err();
-        assert_eq!(silent, "no answer within 50 ms");
+        assert_eq!(silent.to_string(), "no answer within 50 ms");
         let (mut held, _) = listener.accept().await.unwrap();
         drop(held.shutdown().await);
         let greet = async {
@@ -83,7 +156,7 @@ mod tests {
             let _ = stream.read_to_end(&mut Vec::new()).await;
         };
         let (answered, ()) = tokio::join!(answers(addr, PREFACE, SOON), greet);
-        assert_eq!(answered, Ok(()));
+        answered.unwrap();
         drop(listener);
         assert!(answers(addr, PREFACE, SOON).await.is_err());
     }

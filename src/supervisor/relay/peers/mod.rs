@@ -20,7 +20,6 @@
 
 mod connection;
 mod edge;
-mod fault;
 pub mod link_probe;
 mod stream_copier;
 #[cfg(test)]
@@ -29,52 +28,32 @@ mod tests;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
-use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
-
+use self::link_probe::RelayProbe;
 use super::runtime::RelayRuntime;
 use crate::model::{Engine, NodeId, PortPlan};
+use crate::supervisor::api::{LinkEffect, LinkFault};
 use edge::{Relay, RelayControl};
-use fault::LinkFault;
-
-pub use fault::{ActiveFault, Fault, FaultError, FaultId, MAX_DELAY};
-
-pub const MAX_FAULTS: usize = 64;
 
 /// The node that dials, and the node that is dialled.
 type Edge = (NodeId, NodeId);
 
-/// All relays of a cluster, and the active faults. Dropping this value closes the relays.
+/// All relays of a cluster. Dropping this value closes the relays.
 #[derive(Debug)]
 pub struct Relays {
-    nodes: BTreeSet<NodeId>,
     edges: Vec<(Edge, Relay)>,
-    faults: Arc<FaultTable>,
-    next_id: u64,
-    timers: JoinSet<()>,
+    controls: Vec<(Edge, RelayControl)>,
     /// The last field, because fields are dropped in order, and the tasks of the others run on these
     /// runtimes.
     runtimes: RelayRuntimes,
 }
 
-/// The runtimes of the relays. The listeners, the timers of the faults and the ping connections run
+/// The runtimes of the relays. The listeners and the ping connections run
 /// on the first, all other connections on the second.
 #[derive(Debug)]
 struct RelayRuntimes {
     pings: RelayRuntime,
     data: RelayRuntime,
-}
-
-/// The active faults, and the controls that apply them to the relays. Shared with the timers that
-/// end faults.
-#[derive(Debug)]
-struct FaultTable {
-    controls: Vec<(Edge, RelayControl)>,
-    active: watch::Sender<Vec<ActiveFault>>,
 }
 
 impl Relays {
@@ -98,13 +77,9 @@ impl Relays {
                 }
             }
         }
-        let (active, _) = watch::channel(Vec::new());
         Ok(Self {
-            nodes,
             edges,
-            faults: Arc::new(FaultTable { controls, active }),
-            next_id: 1,
-            timers: JoinSet::new(),
+            controls,
             runtimes,
         })
     }
@@ -115,53 +90,23 @@ impl Relays {
         found.map(|(_, relay)| relay.address())
     }
 
-    /// Injects a fault that ends after `lasting`. `None`: it lasts until [`Self::heal_all`].
-    pub fn apply(
-        &mut self,
-        fault: Fault,
-        lasting: Option<Duration>,
-    ) -> Result<FaultId, FaultError> {
-        fault.check(&self.nodes)?;
-        let end = lasting.map(|lasting| {
-            let times = (
-                Instant::now().checked_add(lasting),
-                SystemTime::now().checked_add(lasting),
-            );
-            times.0.zip(times.1).ok_or(FaultError::TooLong(lasting))
-        });
-        let end = end.transpose()?;
-        let active = self.faults.active.borrow().len();
-        if active >= MAX_FAULTS {
-            return Err(FaultError::TooMany(active));
+    /// Replaces the faults of all relays. When this returns, no relay moves a byte under the old ones.
+    pub fn set_faults(&self, faults: &[&LinkFault]) {
+        for ((from, to), control) in &self.controls {
+            control.set(combined(faults, *from, *to), combined(faults, *to, *from));
         }
-        let id = FaultId(self.next_id);
-        self.next_id += 1;
-        let until = end.map(|(_, until)| until);
-        let injected = ActiveFault { id, fault, until };
-        self.faults.change(|faults| faults.push(injected));
         self.runtimes.pings.wait_until_applied();
         self.runtimes.data.wait_until_applied();
-        while self.timers.try_join_next().is_some() {}
-        if let Some((end, _)) = end {
-            let timer = end_at(Arc::clone(&self.faults), id, end);
-            self.timers.spawn_on(timer, self.runtimes.pings.handle());
-        }
-        Ok(id)
     }
 
-    /// Ends all faults, and returns them.
-    pub fn heal_all(&mut self) -> Vec<ActiveFault> {
-        self.faults.change(std::mem::take)
-    }
-
-    /// The active faults, the oldest first.
-    pub fn faults(&self) -> Vec<ActiveFault> {
-        self.faults.active.borrow().clone()
-    }
-
-    /// Watches the active faults. A fault that ends by itself is a change too.
-    pub fn watch(&self) -> watch::Receiver<Vec<ActiveFault>> {
-        self.faults.active.subscribe()
+    pub fn probes(&self, engine: &Engine) -> Vec<RelayProbe> {
+        let probes = self.edges.iter().map(|(edge, relay)| RelayProbe {
+            edge: *edge,
+            address: relay.address(),
+            greeting: link_probe::greeting(engine),
+            held: relay.held.clone(),
+        });
+        probes.collect()
     }
 }
 
@@ -183,42 +128,10 @@ fn routes(plan: &PortPlan, engine: &Engine, (from, to): Edge) -> Vec<(SocketAddr
         .collect()
 }
 
-impl FaultTable {
-    fn remove(&self, id: FaultId) -> Option<ActiveFault> {
-        self.change(|faults| {
-            let position = faults.iter().position(|fault| fault.id == id)?;
-            Some(faults.remove(position))
-        })
-    }
-
-    /// Changes the active faults, and applies the result to all relays.
-    fn change<T>(&self, change: impl FnOnce(&mut Vec<ActiveFault>) -> T) -> T {
-        let mut result = None;
-        self.active.send_modify(|faults| {
-            result = Some(change(faults));
-            for ((from, to), control) in &self.controls {
-                control.set(combined(faults, *from, *to), combined(faults, *to, *from));
-            }
-        });
-        result.expect("send_modify runs its closure")
-    }
-}
-
 /// The combined effect of all faults on bytes from one node to another.
-fn combined(faults: &[ActiveFault], from: NodeId, to: NodeId) -> LinkFault {
+fn combined(faults: &[&LinkFault], from: NodeId, to: NodeId) -> LinkEffect {
     faults
         .iter()
-        .map(|active| active.fault.on(from, to))
-        .fold(LinkFault::Pass, LinkFault::and)
-}
-
-/// Ends a fault at the time `end`. Returns early if the fault was healed before.
-async fn end_at(faults: Arc<FaultTable>, id: FaultId, end: Instant) {
-    let mut active = faults.active.subscribe();
-    let healed = active.wait_for(|faults| faults.iter().all(|fault| fault.id != id));
-    tokio::select! {
-        () = sleep_until(end) => {}
-        _ = healed => return,
-    }
-    faults.remove(id);
+        .map(|fault| fault.on(from, to))
+        .fold(LinkEffect::Pass, LinkEffect::and)
 }

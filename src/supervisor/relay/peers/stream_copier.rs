@@ -12,7 +12,6 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::pending;
 use std::io::{self, ErrorKind};
-use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -21,8 +20,8 @@ use tokio::net::TcpStream;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until};
 
-use super::fault::LinkFault;
 use crate::platform::Pipe;
+use crate::supervisor::api::LinkEffect;
 
 /// Size of the copy buffer. When a read fills it, the next bytes go through a pipe, until a
 /// transfer is smaller.
@@ -32,8 +31,6 @@ const HELD_BYTES: usize = 4 << 20;
 /// Memory that a [`DelayedBytes`] needs in addition to its content. It counts towards
 /// [`HELD_BYTES`], so that many small pieces cannot exceed that limit.
 const HELD_OVERHEAD: usize = 64;
-/// With limited bandwidth, bytes are forwarded in this many pieces per second, for an even flow.
-const PIECES_PER_S: u64 = 50;
 
 thread_local! {
     static BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER_BYTES].into_boxed_slice());
@@ -61,8 +58,6 @@ pub struct StreamCopier {
     held_bytes: usize,
     /// When the end of the stream may be passed on; `None` while the source is open.
     end: Option<Instant>,
-    /// With limited bandwidth: when the last byte that was read may be forwarded.
-    busy_until: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -81,25 +76,18 @@ enum Step {
     SinkBroken,
 }
 
-/// How bytes are delayed.
-#[derive(Debug, Clone, Copy)]
-enum Shaping {
-    Delay(Duration),
-    Rate(NonZeroU64),
-}
-
 impl StreamCopier {
     /// Moves bytes under one fault until the source has ended.
     ///
     /// If writing to the sink fails, this future never completes. The copier of the opposite
     /// direction reads from that socket, so it reports the end of the connection. A fault in the
     /// opposite direction can delay this report.
-    pub async fn run(&mut self, endpoints: CopyEndpoints<'_>, fault: LinkFault) -> SourceEnded {
+    pub async fn run(&mut self, endpoints: CopyEndpoints<'_>, fault: LinkEffect) -> SourceEnded {
         match fault {
-            LinkFault::Pass => self.pass(endpoints).await,
-            LinkFault::Delay(delay) => self.hold_back(endpoints, Shaping::Delay(delay)).await,
-            LinkFault::Rate(rate) => self.hold_back(endpoints, Shaping::Rate(rate)).await,
-            LinkFault::Jam | LinkFault::Drop | LinkFault::Reset => pending().await,
+            LinkEffect::Pass => self.pass(endpoints).await,
+            LinkEffect::Delay(delay) => self.hold_back(endpoints, delay).await,
+
+            LinkEffect::Drop | LinkEffect::Reset => pending().await,
         }
     }
 
@@ -206,7 +194,7 @@ impl StreamCopier {
         });
     }
 
-    async fn hold_back(&mut self, endpoints: CopyEndpoints<'_>, pace: Shaping) -> SourceEnded {
+    async fn hold_back(&mut self, endpoints: CopyEndpoints<'_>, delay: Duration) -> SourceEnded {
         self.unload_pipe();
         loop {
             let given = self.give_due(endpoints);
@@ -223,8 +211,8 @@ impl StreamCopier {
                 biased;
                 writable = endpoints.sink.writable(), if blocked => writable,
                 () = alarm, if next.is_some() && !blocked => Ok(()),
-                readable = endpoints.source.readable(), if self.has_room(pace) => {
-                    self.take(endpoints.source, pace);
+                readable = endpoints.source.readable(), if self.has_room() => {
+                    self.take(endpoints.source, delay);
                     readable
                 }
             };
@@ -246,39 +234,16 @@ impl StreamCopier {
         Step::Moved
     }
 
-    fn has_room(&self, pace: Shaping) -> bool {
-        self.end.is_none()
-            && match pace {
-                Shaping::Delay(_) => self.held_bytes < HELD_BYTES,
-                Shaping::Rate(_) => self.held.is_empty(),
-            }
+    fn has_room(&self) -> bool {
+        self.end.is_none() && self.held_bytes < HELD_BYTES
     }
 
-    fn take(&mut self, source: &TcpStream, pace: Shaping) {
-        BUFFER.with_borrow_mut(|buffer| {
-            let piece = &mut buffer[..pace.piece()];
-            match read_some(source, piece) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Ok(0) | Err(_) => self.end = Some(self.due(0, pace)),
-                Ok(length) => {
-                    let due = self.due(length, pace);
-                    self.hold(&piece[..length], due);
-                }
-            }
+    fn take(&mut self, source: &TcpStream, delay: Duration) {
+        BUFFER.with_borrow_mut(|buffer| match read_some(source, buffer) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            Ok(0) | Err(_) => self.end = Some(Instant::now() + delay),
+            Ok(length) => self.hold(&buffer[..length], Instant::now() + delay),
         });
-    }
-
-    fn due(&mut self, length: usize, pace: Shaping) -> Instant {
-        let now = Instant::now();
-        match pace {
-            Shaping::Delay(delay) => now + delay,
-            Shaping::Rate(rate) => {
-                let start = self.busy_until.map_or(now, |busy| busy.max(now));
-                let due = start + Duration::from_secs_f64(length as f64 / rate.get() as f64);
-                self.busy_until = Some(due);
-                due
-            }
-        }
     }
 
     /// Moves the content of the pipe to `held`. It was read before the fault started, so it is due
@@ -293,16 +258,6 @@ impl StreamCopier {
             .into_content()
             .expect("a pipe holds what was put into it");
         self.hold(&content, Instant::now());
-    }
-}
-
-impl Shaping {
-    /// Maximum number of bytes per read.
-    fn piece(self) -> usize {
-        match self {
-            Self::Delay(_) => BUFFER_BYTES,
-            Self::Rate(rate) => (rate.get() / PIECES_PER_S).clamp(1, BUFFER_BYTES as u64) as usize,
-        }
     }
 }
 

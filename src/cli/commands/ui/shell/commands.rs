@@ -22,7 +22,9 @@ use crate::scenarios::runner::{
     CurrentRecorder, RunPlan, RunResult, Scenario, Target, run as run_to_end,
 };
 use crate::scenarios::workload::{ProgressSnapshot, Recorder};
-use crate::supervisor::{ClusterHandle, ClusterName, ControlError, Fault, Selector, locate};
+use crate::supervisor::{
+    ClusterHandle, ClusterName, ControlError, Fault, HealScope, LinkFault, Selector, locate,
+};
 
 /// Interval at which a scenario's progress is read.
 const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -59,20 +61,20 @@ async fn request(name: &ClusterName, command: &DashboardCommand) -> Result<Strin
         DashboardCommand::Isolate { node, others } => {
             let fault = isolation(*node, others);
             let text = fault.to_string();
-            handle.break_links(fault, None).await?;
+            handle.inject(Fault::Link(fault), None).await?;
             Ok(text)
         }
         DashboardCommand::Heal => {
-            handle.heal().await?;
+            handle.heal(HealScope::Network).await?;
             Ok(String::from("all links are healed"))
         }
         DashboardCommand::Run(_) => unreachable!("`run_scenario` runs scenarios"),
     }
 }
 
-fn isolation(node: NodeId, others: &[NodeId]) -> Fault {
+fn isolation(node: NodeId, others: &[NodeId]) -> LinkFault {
     let others = others.iter().copied().collect();
-    Fault::Partition(vec![BTreeSet::from([node]), others])
+    LinkFault::Partition(vec![BTreeSet::from([node]), others])
 }
 
 /// Runs a scenario on the cluster. When `stopped` becomes true, the scenario cleans up and ends.

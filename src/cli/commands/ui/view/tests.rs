@@ -17,8 +17,8 @@ use crate::cli::commands::ui::model::{
 };
 use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole};
 use crate::supervisor::{
-    ClusterEvent, ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode,
-    FaultView, NodeState, ProcessExit, StartPhase,
+    ActiveFault, ClusterEvent, ClusterState, ClusterStatus, CompletedPhase, ControlError,
+    ControlErrorCode, NodeState, ProcessExit, StartPhase,
 };
 
 const SMALL: (u16, u16) = (80, 24);
@@ -157,7 +157,11 @@ fn killed() -> Model {
     dead.role = None;
     dead.load = None;
     dead.exit = Some("killed by SIGKILL".into());
-    degraded.faults.push(FaultView::of("kill node-2"));
+    degraded.faults.push(ActiveFault::new(
+        FaultId(1),
+        Fault::Process(NodeId(2), ProcessFault::Kill),
+        None,
+    ));
     press(&mut model, KeyCode::Down);
     status(&mut model, degraded);
     let survivors = |high| sample(vec![node_status(1, high, &[3]), node_status(3, high, &[1])]);
@@ -191,7 +195,8 @@ fn partitioned() -> Model {
     let mut parted = cluster();
     parted.state = ClusterState::Degraded;
     parted.nodes[2].waiting_for = Some("a majority: hears 0 of 2 peers".into());
-    let mut fault = FaultView::of("partition node-3 | node-1,node-2");
+    let groups = vec![[NodeId(3)].into(), [NodeId(1), NodeId(2)].into()];
+    let mut fault = ActiveFault::new(FaultId(1), Fault::Link(LinkFault::Partition(groups)), None);
     fault.ends_in_ms = Some(12_400.0);
     parted.faults.push(fault);
     status(&mut model, parted);

@@ -9,7 +9,7 @@ use crate::model::{Engine, NodeId};
 use crate::scenarios::checker::check_history;
 use crate::scenarios::history::{
     AssignmentId, ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult,
-    FaultBegan, FaultEnded, FaultId, FaultKind, FaultProven, Header, Healed, History,
+    FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Header, Healed, History,
     InapplicableInvariant, LoadClient, LogEnd, MetadataSeen, Micros, Milestone, MinimumEvidence,
     NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark, ProduceAttempt, ProduceOutcome, Read,
     ReadAnswer, Records, ReplicaRead, ScenarioEnd, Topic, TopicPartition, TopicSeen, VERSION,
@@ -318,7 +318,7 @@ impl SampleBuilder {
         self.phase(KILLED, Phase::During);
         self.say(Event::FaultBegan(FaultBegan {
             at: Micros(KILLED),
-            fault: FaultId(0),
+            fault: FaultNumber(0),
             kind: FaultKind::Kill,
             nodes: vec![NodeId(1)],
             edges: Vec::new(),
@@ -331,7 +331,7 @@ impl SampleBuilder {
         );
         self.say(Event::FaultProven(FaultProven {
             at: Micros(KILLED + 1_100),
-            fault: FaultId(0),
+            fault: FaultNumber(0),
             proof: String::from("pid 4700 is gone"),
         }));
     }
@@ -339,7 +339,7 @@ impl SampleBuilder {
     fn restart(&mut self) {
         let at = Micros(RESTARTED);
         self.node(at.0, NodeId(1), NodeChange::Spawned { pid: 4_801 });
-        let fault = FaultId(0);
+        let fault = FaultNumber(0);
         self.say(Event::FaultEnded(FaultEnded { at, fault }));
         self.node(at.0 + 92_000, NodeId(1), NodeChange::Ready);
         self.phase(at.0 + 131_000, Phase::After);

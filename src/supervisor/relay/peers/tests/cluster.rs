@@ -1,12 +1,13 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{ONE, TWO, expect_text, is_reset, is_silent, soon, write_text};
 use crate::model::{NodeId, NodePorts, PortPlan};
-use crate::supervisor::relay::peers::{Fault, FaultError, MAX_FAULTS, Relays};
+use crate::supervisor::api::LinkFault;
+use crate::supervisor::relay::peers::Relays;
 
 const THREE: NodeId = NodeId(3);
 
@@ -64,12 +65,12 @@ async fn every_ordered_pair_has_its_own_relay() {
 
 #[tokio::test]
 async fn a_cut_is_one_way_on_both_connections_of_the_pair() {
-    let mut cluster = Cluster::new(2).await;
+    let cluster = Cluster::new(2).await;
     let (mut one_dialled, mut two_accepted) = cluster.connected(ONE, TWO).await;
     let (mut two_dialled, mut one_accepted) = cluster.connected(TWO, ONE).await;
-    let cut = cluster
+    cluster
         .relays
-        .apply(Fault::Cut { from: ONE, to: TWO }, None);
+        .set_faults(&[&LinkFault::Cut { from: ONE, to: TWO }]);
 
     write_text(&mut one_dialled, "lost").await;
     write_text(&mut one_accepted, "lost").await;
@@ -80,90 +81,67 @@ async fn a_cut_is_one_way_on_both_connections_of_the_pair() {
     is_silent(&mut two_accepted).await;
     is_silent(&mut two_dialled).await;
 
-    cluster.relays.faults.remove(cut.unwrap()).unwrap();
+    cluster.relays.set_faults(&[]);
     for socket in [&mut one_dialled, &mut two_accepted, &mut two_dialled] {
         is_reset(socket).await;
     }
-    assert!(cluster.relays.faults().is_empty());
 }
 
 #[tokio::test]
 async fn a_partition_parts_and_faults_add_up() {
-    let mut cluster = Cluster::new(3).await;
+    let cluster = Cluster::new(3).await;
     let (mut one, mut two) = cluster.connected(ONE, TWO).await;
     let (mut third, mut second) = cluster.connected(THREE, TWO).await;
-    let groups = Fault::Partition(vec![[ONE, TWO].into(), [THREE].into()]);
-    let partition = cluster.relays.apply(groups, None).unwrap();
-    let cut = Fault::Cut {
+    let groups = LinkFault::Partition(vec![[ONE, TWO].into(), [THREE].into()]);
+
+    let cut = LinkFault::Cut {
         from: THREE,
         to: TWO,
     };
-    let cut = cluster.relays.apply(cut, None).unwrap();
+    cluster.relays.set_faults(&[&groups, &cut]);
     write_text(&mut one, "together").await;
     expect_text(&mut two, "together").await;
     write_text(&mut third, "apart").await;
     is_silent(&mut second).await;
-    let shown: Vec<String> = cluster
-        .relays
-        .faults()
-        .iter()
-        .map(|active| active.fault.to_string())
-        .collect();
-    assert_eq!(
-        shown,
-        ["partition node-1,node-2 | node-3", "cut node-3..node-2"]
-    );
 
-    cluster.relays.faults.remove(partition).unwrap();
-    assert_eq!(cluster.relays.faults.remove(partition), None);
+    cluster.relays.set_faults(&[&cut]);
     // Bytes from node-2 are no longer dropped, so the connection that existed meanwhile is reset.
     is_reset(&mut third).await;
-    assert_eq!(cluster.relays.heal_all()[0].id, cut);
+    cluster.relays.set_faults(&[]);
     write_text(&mut one, "still").await;
     expect_text(&mut two, "still").await;
 }
 
 #[tokio::test]
-async fn a_fault_for_a_while_ends_by_itself() {
-    let mut cluster = Cluster::new(2).await;
-    let (mut one, _two) = cluster.connected(ONE, TWO).await;
-    let mut changes = cluster.relays.watch();
-    let cut = Fault::Cut { from: ONE, to: TWO };
-    let begun = Instant::now();
-    let lasting = Duration::from_millis(30);
-    cluster.relays.apply(cut.clone(), Some(lasting)).unwrap();
-    assert!(cluster.relays.faults()[0].until.is_some());
-    soon(changes.wait_for(|faults| !faults.is_empty()))
-        .await
-        .unwrap();
-    soon(changes.wait_for(Vec::is_empty)).await.unwrap();
-    assert!(begun.elapsed() >= lasting);
-    is_reset(&mut one).await;
-
-    let far = cluster.relays.apply(cut.clone(), Some(Duration::MAX));
-    assert_eq!(far, Err(FaultError::TooLong(Duration::MAX)));
-    let long = Duration::from_hours(1);
-    let id = cluster.relays.apply(cut, Some(long)).unwrap();
-    cluster.relays.faults.remove(id).unwrap();
-    while soon(cluster.relays.timers.join_next()).await.is_some() {}
+async fn ending_one_of_two_cuts_lets_no_byte_through_the_other() {
+    let cluster = Cluster::new(3).await;
+    let (mut one, mut two) = cluster.connected(ONE, TWO).await;
+    let [stays, ends] = [TWO, THREE].map(|to| LinkFault::Cut { from: ONE, to });
+    for _ in 0..100 {
+        cluster.relays.set_faults(&[&stays, &ends]);
+        write_text(&mut one, "lost").await;
+        cluster.relays.set_faults(&[&stays]);
+    }
+    is_silent(&mut two).await;
+    is_silent(&mut one).await;
 }
 
 #[tokio::test]
-async fn faults_without_end_are_refused() {
-    let mut cluster = Cluster::new(2).await;
-    let cut = || Fault::Cut { from: ONE, to: TWO };
-    for _ in 0..MAX_FAULTS {
-        cluster.relays.apply(cut(), None).unwrap();
-    }
-    let refused = cluster.relays.apply(cut(), None);
-    assert_eq!(refused, Err(FaultError::TooMany(MAX_FAULTS)));
-    let unknown = Fault::Cut {
-        from: ONE,
-        to: THREE,
+async fn a_silent_node_or_a_slow_link_does_not_prove_a_cut() {
+    let cluster = Cluster::new(2).await;
+    let probe = cluster.relays.probes(&crate::model::Engine::Own).remove(0);
+    let slow = LinkFault::Slow {
+        a: ONE,
+        b: TWO,
+        delay: Duration::from_mins(1),
     };
-    cluster.relays.heal_all();
-    assert_eq!(
-        cluster.relays.apply(unknown, None),
-        Err(FaultError::UnknownNode(THREE))
-    );
+    for faults in [&[][..], &[&slow]] {
+        cluster.relays.set_faults(faults);
+        let proof = probe.confirm(LinkEffect::Drop).await;
+        assert!(matches!(proof, Err(LinkProbeError::NotHeld)), "{proof:?}");
+    }
+    cluster
+        .relays
+        .set_faults(&[&LinkFault::Cut { from: ONE, to: TWO }]);
+    probe.confirm(LinkEffect::Drop).await.unwrap();
 }

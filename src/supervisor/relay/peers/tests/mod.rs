@@ -2,7 +2,6 @@ mod cluster;
 
 use std::future::Future;
 use std::io::ErrorKind;
-use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -11,9 +10,9 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::edge::{Relay, RelayControl};
-use super::fault::LinkFault::{Delay, Drop, Jam, Pass, Rate, Reset};
-use super::fault::MAX_DELAY;
 use super::*;
+use crate::supervisor::api::LinkEffect::{Delay, Drop, Pass, Reset};
+use crate::supervisor::api::fault::link::MAX_DELAY;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -158,15 +157,9 @@ async fn bytes_pass_intact_while_faults_come_and_go() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     let block = block();
-    let fast = Rate(NonZeroU64::new(200 << 20).unwrap());
+
     let late = Delay(Duration::from_millis(2));
-    let states = [
-        (late, Pass),
-        (Pass, Jam),
-        (Jam, late),
-        (fast, Pass),
-        (Pass, fast),
-    ];
+    let states = [(late, Pass), (Pass, late), (late, late)];
     let weather = async {
         for (forward, backward) in states.into_iter().cycle() {
             stage.control.set(forward, backward);
@@ -283,26 +276,6 @@ async fn a_death_behind_a_drop_is_felt_at_heal() {
 }
 
 #[tokio::test]
-async fn a_jam_delivers_in_order_at_heal() {
-    let stage = Stage::new().await;
-    let (mut client, mut server) = stage.connected().await;
-    stage.control.set(Jam, Pass);
-    let mut dialled = stage.dial().await;
-    write_text(&mut client, "one ").await;
-    write_text(&mut client, "two").await;
-    write_text(&mut dialled, "hello").await;
-    is_silent(&mut server).await;
-    is_silent(&mut dialled).await;
-
-    stage.control.set(Pass, Pass);
-    expect_text(&mut server, "one two").await;
-    let mut accepted = stage.accept().await;
-    expect_text(&mut accepted, "hello").await;
-    write_text(&mut accepted, "welcome").await;
-    expect_text(&mut dialled, "welcome").await;
-}
-
-#[tokio::test]
 async fn a_delay_delays_and_keeps_order() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
@@ -334,19 +307,6 @@ async fn the_end_of_a_delay_delivers_at_once() {
     stage.control.set(Pass, Pass);
     write_text(&mut client, "fast").await;
     expect_text(&mut server, "slow fast").await;
-}
-
-#[tokio::test]
-async fn a_narrow_link_passes_its_rate_and_no_more() {
-    let stage = Stage::new().await;
-    let (mut client, mut server) = stage.connected().await;
-    stage
-        .control
-        .set(Rate(NonZeroU64::new(1_000_000).unwrap()), Pass);
-    let begun = Instant::now();
-    write_text(&mut client, &"x".repeat(100_000)).await;
-    expect_text(&mut server, &"x".repeat(100_000)).await;
-    assert!(begun.elapsed() >= Duration::from_millis(100));
 }
 
 #[tokio::test]

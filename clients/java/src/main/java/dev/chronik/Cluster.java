@@ -5,6 +5,7 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
@@ -46,11 +47,69 @@ public final class Cluster implements AutoCloseable {
         command("kill", selector);
     }
 
-    /** Removes network faults, resumes paused nodes and starts those that are down. */
+    /** Stops nodes gracefully. */
+    public void stop(String selector) {
+        command("stop", selector);
+    }
+
+    /** Sends SIGSTOP to nodes. */
+    public void pause(String selector) {
+        command("pause", selector);
+    }
+
+    /** Separates groups of nodes, such as "1" and "2,3". */
+    public long partition(String... groups) {
+        return inject(List.of("net", "partition"), groups);
+    }
+
+    /** Drops all traffic in one direction. An end is a node, "client", or "client:NAME". */
+    public long cut(String sender, String receiver) {
+        return inject(List.of("net", "cut", sender + ".." + receiver));
+    }
+
+    /** Delays the traffic between two ends, in each direction. */
+    public long slow(String one, String other, Duration delay) {
+        return inject(List.of("net", "slow", one + "=" + other, delay.toMillis() + "ms"));
+    }
+
+    /** Resets existing and new connections between two ends. */
+    public long resetConnections(String one, String other) {
+        return inject(List.of("net", "reset", one + "=" + other));
+    }
+
+    /** Executes requests such as "produce", and loses their responses; one by default. */
+    public long loseResponse(String api, Requests requests) {
+        return inject(List.of("net", "lose-response", api), requests.flags());
+    }
+
+    /** Answers requests with an error such as "NOT_ENOUGH_REPLICAS". */
+    public long fail(String api, String error, Requests requests) {
+        return inject(List.of("net", "fail", api, error), requests.flags());
+    }
+
+    /** Leaves a running node no space for records. */
+    public long fillDisk(String selector) {
+        return inject(List.of("disk", "fill", selector));
+    }
+
+    /** Deletes all data of a node that is down. */
+    public void loseDisk(String selector) {
+        command("disk", "lose", selector);
+    }
+
+    /** Damages the write-ahead log of a node that is down. */
+    public void damageDisk(String selector) {
+        command("disk", "damage", selector);
+    }
+
+    /** Ends the fault whose method has returned this id. */
+    public void heal(long fault) {
+        command("heal", Long.toString(fault));
+    }
+
+    /** Ends all faults, and starts the nodes that are down. */
     public void heal() {
-        command("net", "heal");
-        command("resume", "all");
-        command("start", "all");
+        command("heal");
     }
 
     /** Checks the traffic so far, with the flags of {@code chronik-dev verdict}. Returns a failed verdict, too. */
@@ -70,6 +129,10 @@ public final class Cluster implements AutoCloseable {
         closeStdin(supervisor);
         supervisor.onExit().completeOnTimeout(supervisor, STOP_SECONDS, TimeUnit.SECONDS).join();
         supervisor.destroyForcibly();
+    }
+
+    private long inject(List<String> words, String... flags) {
+        return data(run(words, flags)).path("id").asLong();
     }
 
     private JsonNode run(List<String> words, String... flags) {

@@ -2,6 +2,8 @@ package dev.chronik;
 
 import static org.junit.jupiter.api.Assertions.*;
 
+import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -42,6 +44,32 @@ class ClusterTest {
         assertFalse(cluster.verdict().passed());
         cluster.close();
         assertThrows(ChronikException.class, cluster::verdict);
+    }
+
+    @Test
+    @ExtendWith(ChronikExtension.class)
+    void eachFaultHasAMethod(Cluster cluster) {
+        cluster.fillDisk("1");
+        cluster.stop("3");
+        cluster.damageDisk("3");
+        cluster.loseDisk("3");
+        cluster.pause("2");
+        cluster.partition("1", "2,3");
+        cluster.slow("client", "1", Duration.ofMillis(5));
+        cluster.resetConnections("1", "3");
+        cluster.loseResponse("produce", Requests.ANY);
+        cluster.fail("fetch", "NOT_LEADER_OR_FOLLOWER", new Requests("orders", "billing", 2));
+        cluster.heal(cluster.cut("1", "2"));
+        var expected = List.of(
+                "disk-full node-1",
+                "stop node-3",
+                "pause node-2",
+                "partition node-1 | node-2,node-3",
+                "slow client=node-1 5ms",
+                "reset node-1=node-3",
+                "lose-response produce",
+                "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2");
+        assertEquals(expected, cluster.command("faults").findValuesAsText("fault"));
     }
 
     @AfterAll

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ApiKey;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use crate::client::ErrorCode;
 use crate::model::{NodeId, show_duration};
@@ -20,6 +19,7 @@ pub struct ClientFault {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum ClientEffect {
     /// Delays each request and each response.
     Slow(Duration),
@@ -58,12 +58,20 @@ pub enum FaultApi {
     InitProducerId,
 }
 
-#[derive(Debug, Clone)]
-pub struct ActiveClientFault {
-    pub fault: ClientFault,
-    pub until: Option<Instant>,
-    /// The number of requests to which the fault was applied.
-    pub used: u32,
+impl ClientFault {
+    /// Loses the next responses to the produce requests of any client, for one topic or for all.
+    pub fn lose_produce_responses(topic: Option<String>, count: u32) -> Self {
+        let filter = RequestFilter {
+            api: FaultApi::Produce,
+            topic,
+            count: Some(count),
+        };
+        Self {
+            client: None,
+            nodes: None,
+            effect: ClientEffect::LoseResponse(filter),
+        }
+    }
 }
 
 impl FaultApi {

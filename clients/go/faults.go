@@ -1,0 +1,105 @@
+package chronik
+
+import (
+	"fmt"
+	"time"
+)
+
+// FaultID names a fault for HealFault.
+type FaultID uint64
+
+// Requests limits a fault. Fields that are not set do not limit it.
+type Requests struct {
+	Topic  string
+	Client string // a client id or a group
+	Count  int
+}
+
+// Kill sends SIGKILL to nodes, such as "2" or "leader:orders/0".
+func (c *Cluster) Kill(selector string) error {
+	return c.run(nil, "kill", selector)
+}
+
+// Stop stops nodes gracefully.
+func (c *Cluster) Stop(selector string) error {
+	return c.run(nil, "stop", selector)
+}
+
+// Pause sends SIGSTOP to nodes.
+func (c *Cluster) Pause(selector string) error {
+	return c.run(nil, "pause", selector)
+}
+
+// Partition separates groups of nodes, such as "1" and "2,3".
+func (c *Cluster) Partition(groups ...string) (FaultID, error) {
+	return c.inject(append([]string{"net", "partition"}, groups...)...)
+}
+
+// Cut drops all traffic in one direction. An end is a node, "client", or "client:NAME".
+func (c *Cluster) Cut(sender, receiver string) (FaultID, error) {
+	return c.inject("net", "cut", sender+".."+receiver)
+}
+
+// Slow delays the traffic between two ends, in each direction.
+func (c *Cluster) Slow(one, other string, delay time.Duration) (FaultID, error) {
+	return c.inject("net", "slow", one+"="+other, fmt.Sprintf("%dms", delay.Milliseconds()))
+}
+
+// ResetConnections resets existing and new connections between two ends.
+func (c *Cluster) ResetConnections(one, other string) (FaultID, error) {
+	return c.inject("net", "reset", one+"="+other)
+}
+
+// LoseResponse executes requests such as "produce", and loses their responses; one by default.
+func (c *Cluster) LoseResponse(api string, requests Requests) (FaultID, error) {
+	return c.inject(requests.appendTo("net", "lose-response", api)...)
+}
+
+// Fail answers requests with an error such as "NOT_ENOUGH_REPLICAS".
+func (c *Cluster) Fail(api, errorName string, requests Requests) (FaultID, error) {
+	return c.inject(requests.appendTo("net", "fail", api, errorName)...)
+}
+
+// FillDisk leaves a running node no space for records.
+func (c *Cluster) FillDisk(selector string) (FaultID, error) {
+	return c.inject("disk", "fill", selector)
+}
+
+// LoseDisk deletes all data of a node that is down.
+func (c *Cluster) LoseDisk(selector string) error {
+	return c.run(nil, "disk", "lose", selector)
+}
+
+// DamageDisk damages the write-ahead log of a node that is down.
+func (c *Cluster) DamageDisk(selector string) error {
+	return c.run(nil, "disk", "damage", selector)
+}
+
+// HealFault ends one fault.
+func (c *Cluster) HealFault(fault FaultID) error {
+	return c.run(nil, "heal", fmt.Sprint(fault))
+}
+
+// Heal ends all faults, and starts the nodes that are down.
+func (c *Cluster) Heal() error {
+	return c.run(nil, "heal")
+}
+
+func (c *Cluster) inject(words ...string) (FaultID, error) {
+	var fault struct{ ID FaultID }
+	err := c.run(&fault, words...)
+	return fault.ID, err
+}
+
+func (r Requests) appendTo(words ...string) []string {
+	if r.Topic != "" {
+		words = append(words, "--topic="+r.Topic)
+	}
+	if r.Client != "" {
+		words = append(words, "--client="+r.Client)
+	}
+	if r.Count != 0 {
+		words = append(words, fmt.Sprint("--count=", r.Count))
+	}
+	return words
+}

@@ -1,0 +1,112 @@
+//! Injects and heals faults.
+
+use std::time::Duration;
+
+use crate::{Cluster, Error};
+
+/// Names a fault for [`Cluster::heal_fault`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FaultId(pub u64);
+
+/// Limits a fault to a topic, to a client id or group, or to a number of requests.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Requests<'a> {
+    pub topic: Option<&'a str>,
+    pub client: Option<&'a str>,
+    pub count: Option<u32>,
+}
+
+/// Each method fails if its arguments name no node or fault, or if the fault has no effect.
+impl Cluster {
+    /// Sends SIGKILL to nodes, such as `"2"` or `"leader:orders/0"`.
+    pub fn kill(&self, selector: &str) -> Result<(), Error> {
+        self.command(&["kill", selector]).map(drop)
+    }
+
+    /// Stops nodes gracefully.
+    pub fn stop(&self, selector: &str) -> Result<(), Error> {
+        self.command(&["stop", selector]).map(drop)
+    }
+
+    /// Sends SIGSTOP to nodes.
+    pub fn pause(&self, selector: &str) -> Result<(), Error> {
+        self.command(&["pause", selector]).map(drop)
+    }
+
+    /// Separates groups of nodes, such as "1" and "2,3".
+    pub fn partition(&self, groups: &[&str]) -> Result<FaultId, Error> {
+        self.inject(&[&["net", "partition"], groups].concat())
+    }
+
+    /// Drops all traffic in one direction. An end is a node, "client", or "client:NAME".
+    pub fn cut(&self, sender: &str, receiver: &str) -> Result<FaultId, Error> {
+        self.inject(&["net", "cut", &format!("{sender}..{receiver}")])
+    }
+
+    /// Delays the traffic between two ends, in each direction.
+    pub fn slow(&self, one: &str, other: &str, delay: Duration) -> Result<FaultId, Error> {
+        self.inject(&[
+            "net",
+            "slow",
+            &format!("{one}={other}"),
+            &format!("{}ms", delay.as_millis()),
+        ])
+    }
+
+    /// Resets existing and new connections between two ends.
+    pub fn reset_connections(&self, one: &str, other: &str) -> Result<FaultId, Error> {
+        self.inject(&["net", "reset", &format!("{one}={other}")])
+    }
+
+    /// Executes requests such as "produce", and loses their responses; one by default.
+    pub fn lose_response(&self, api: &str, requests: Requests) -> Result<FaultId, Error> {
+        self.inject_for(&["net", "lose-response", api], requests)
+    }
+
+    /// Answers requests with an error such as "NOT_ENOUGH_REPLICAS".
+    pub fn fail(&self, api: &str, error: &str, requests: Requests) -> Result<FaultId, Error> {
+        self.inject_for(&["net", "fail", api, error], requests)
+    }
+
+    /// Leaves a running node no space for records.
+    pub fn fill_disk(&self, selector: &str) -> Result<FaultId, Error> {
+        self.inject(&["disk", "fill", selector])
+    }
+
+    /// Deletes all data of a node that is down.
+    pub fn lose_disk(&self, selector: &str) -> Result<(), Error> {
+        self.command(&["disk", "lose", selector]).map(drop)
+    }
+
+    /// Damages the write-ahead log of a node that is down.
+    pub fn damage_disk(&self, selector: &str) -> Result<(), Error> {
+        self.command(&["disk", "damage", selector]).map(drop)
+    }
+
+    /// Ends one fault.
+    pub fn heal_fault(&self, fault: FaultId) -> Result<(), Error> {
+        self.command(&["heal", &fault.0.to_string()]).map(drop)
+    }
+
+    /// Ends all faults, and starts the nodes that are down.
+    pub fn heal(&self) -> Result<(), Error> {
+        self.command(&["heal"]).map(drop)
+    }
+
+    fn inject(&self, words: &[&str]) -> Result<FaultId, Error> {
+        Ok(FaultId(
+            self.command(words)?["id"].as_u64().unwrap_or_default(),
+        ))
+    }
+
+    fn inject_for(&self, words: &[&str], requests: Requests) -> Result<FaultId, Error> {
+        let flags = [
+            requests.topic.map(|topic| format!("--topic={topic}")),
+            requests.client.map(|client| format!("--client={client}")),
+            requests.count.map(|count| format!("--count={count}")),
+        ];
+        let mut words = words.to_vec();
+        words.extend(flags.iter().flatten().map(String::as_str));
+        self.inject(&words)
+    }
+}

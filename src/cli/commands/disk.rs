@@ -1,0 +1,120 @@
+//! `disk`: fills, damages or removes the data directory of a node.
+
+use std::time::Duration;
+
+use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
+use crate::cli::context::duration::lasting;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure};
+use crate::cli::output::printer::Printer;
+use crate::supervisor::{DiskFault, Fault, FileClass, Selector};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev disk fill leader:orders/0 --for 10s",
+    after_long_help = "\
+Exit codes:
+  0  done
+  2  no such node, or several
+  3  the fault had no effect
+  5  the node is not in the state that the fault needs, or --accept-loss is missing
+  6  no such cluster, or not running
+
+Examples:
+  chronik-dev disk fill leader:orders/0 --for 10s
+  chronik-dev kill 2 && chronik-dev disk lose 2 --accept-loss && chronik-dev start 2"
+)]
+pub struct Args {
+    #[command(subcommand)]
+    what: DiskCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum DiskCommand {
+    /// Leave a running node no space for records
+    Fill {
+        #[command(flatten)]
+        target: NodeArgs,
+        /// Remove the fault after this time
+        #[arg(long = "for", value_name = "TIME", value_parser = lasting)]
+        lasting: Option<Duration>,
+    },
+    /// Delete all data of a node that is down
+    Lose(LossArgs),
+    /// Flip a bit and zero 4 KiB in a file of a node that is down
+    Damage {
+        #[command(flatten)]
+        loss: LossArgs,
+        /// The kind of file
+        #[arg(long, value_enum, default_value = "wal", value_name = "KIND")]
+        file: FileClass,
+        /// Chooses the position [default: random]
+        #[arg(long, value_name = "N")]
+        seed: Option<u64>,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct NodeArgs {
+    /// One node, such as 2
+    #[arg(value_name = "SEL")]
+    select: Selector,
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct LossArgs {
+    #[command(flatten)]
+    target: NodeArgs,
+    /// Allow this in a stored cluster, which loses the records that no other node has
+    #[arg(long)]
+    accept_loss: bool,
+}
+
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    match &args.what {
+        DiskCommand::Fill { target, lasting } => inject(
+            &target.cluster.choose(printer),
+            &target.select,
+            DiskFault::Full,
+            *lasting,
+        ),
+        DiskCommand::Lose(loss) => destroy(loss, DiskFault::Loss),
+        DiskCommand::Damage { loss, file, seed } => destroy(
+            loss,
+            DiskFault::Damage {
+                class: *file,
+                seed: seed.unwrap_or_else(rand::random),
+            },
+        ),
+    }
+}
+
+fn destroy(args: &LossArgs, fault: DiskFault) -> CommandResult {
+    let cluster = args.target.cluster.named();
+    if !cluster.spec()?.ephemeral && !args.accept_loss {
+        let message = format!(
+            "cluster {} is stored, and would lose the records that only this node has",
+            cluster.name
+        );
+        return Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
+            .hint("add --accept-loss, or use a cluster of `up --ephemeral`"));
+    }
+    inject(&cluster, &args.target.select, fault, None)
+}
+
+fn inject(
+    cluster: &Cluster,
+    select: &Selector,
+    fault: DiskFault,
+    lasting: Option<Duration>,
+) -> CommandResult {
+    block_on(async {
+        let [node] = cluster.nodes(&cluster.spec()?, Some(select)).await?[..] else {
+            return Err(Failure::usage(format!("{select} selects several nodes"))
+                .hint("run the command once for each node"));
+        };
+        cluster.inject(Fault::Disk(node, fault), lasting).await
+    })
+}

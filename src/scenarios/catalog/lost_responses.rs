@@ -1,0 +1,41 @@
+//! `lost-responses`: the leaders store batches, and their responses never reach the producers.
+//!
+//! An idempotent producer sends such a batch again. The leader must ack it with the offset of the first
+//! copy, and must not store a second one (KIP-98).
+
+use super::load_orders;
+use crate::scenarios::error::ScenarioError;
+use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
+use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
+use crate::scenarios::workload::LoadProfile;
+use crate::supervisor::{ClientFault, Fault};
+
+pub const SCENARIO: Scenario = Scenario {
+    faults: &[FaultKind::Client],
+    needs: &[Need::NewCluster, Need::AcksAll],
+    evidence: |_, _| MinimumEvidence::faults(ROUNDS),
+    ..Scenario::new(
+        "lost-responses",
+        "drop produce responses; no retry is stored twice",
+        |run| Box::pin(execute(run)),
+    )
+};
+
+const ROUNDS: u32 = 5;
+/// The responses that are lost in each round. With more, a producer could lose that of each retry, too.
+const LOST: u32 = 6;
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+    let orders = load_orders(run, LoadProfile::FullLoad).await?;
+
+    run.phase(Phase::During, true);
+    let fault = ClientFault::lose_produce_responses(Some(orders.name.to_string()), LOST);
+    let limit = run.limit();
+    for _ in 0..ROUNDS {
+        run.step("dropping produce responses");
+        let lost = run.nemesis()?.inject(Fault::Client(fault.clone())).await?;
+        run.nemesis()?.wait_until_used(lost, limit).await?;
+        run.acks("load after the retries").await?;
+    }
+    run.finish().await
+}

@@ -1,0 +1,81 @@
+//! Waits until nodes have reached a state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+use crate::model::{NodeId, show_duration};
+use crate::supervisor::actor::context::ControlContext;
+use crate::supervisor::api::{
+    ClusterStatus, ControlError, ControlErrorCode, NodeState, NodeView, Problem,
+};
+
+/// Timeout until a process has started, or has exited after its grace period.
+pub const REAPED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Waits until the nodes are ready. If less than a majority of the cluster is running, they cannot
+/// become ready. Then this only waits until their processes have started.
+pub async fn wait_started(
+    context: &mut ControlContext,
+    nodes: &[NodeId],
+) -> Result<(), ControlError> {
+    let status = context.current();
+    let runs = |node: &&NodeView| {
+        nodes.contains(&node.id) || (node.pid.is_some() && node.state != NodeState::Paused)
+    };
+    if status.nodes.iter().filter(runs).count() < status.nodes.len() / 2 + 1 {
+        let started = |now: &NodeView| now.state.can_answer();
+        return wait(context, nodes, (REAPED_WITHIN, "to start"), started).await;
+    }
+    let settled = |now: &NodeView| now.is_ready() || now.state == NodeState::Exited;
+    let within = context.engine.ready_within();
+    wait(context, nodes, (within, "to become ready"), settled).await?;
+    let status = context.current();
+    let exited = selected(&status, nodes).find(|node| node.state == NodeState::Exited);
+    exited.map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
+}
+
+/// Waits until a condition holds for all of these nodes. `what` ends the error message, such as
+/// "waited 3s for node-1 to pause".
+pub async fn wait(
+    context: &mut ControlContext,
+    nodes: &[NodeId],
+    (within, what): (Duration, &str),
+    holds: impl Fn(&NodeView) -> bool,
+) -> Result<(), ControlError> {
+    let all = |status: &Arc<ClusterStatus>| selected(status, nodes).all(&holds);
+    let deadline = Instant::now() + within;
+    let waited = timeout_at(deadline, context.status.wait_for(all)).await;
+    match waited.map(|status| status.map(drop)) {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(_closed)) => Err(ControlContext::closed()),
+        Err(_elapsed) => Err(timed_out(&context.current(), nodes, within, what)),
+    }
+}
+
+fn timed_out(
+    status: &ClusterStatus,
+    nodes: &[NodeId],
+    within: Duration,
+    what: &str,
+) -> ControlError {
+    let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    let (within, names) = (show_duration(within), names.join(", "));
+    let message = format!("waited {within} for {names} {what}");
+    let facts = selected(status, nodes).map(|node| {
+        let on = node.waiting_for.as_ref();
+        let on = on.map_or_else(String::new, |on| format!(", waiting for {on}"));
+        format!("last status: {} is {}{on}", node.name, node.state)
+    });
+    let error = ControlError::new(ControlErrorCode::NotReady, message);
+    let error = error.with_problem(&status.cluster, Problem::ActionTimeout);
+    facts.fold(error, ControlError::fact)
+}
+
+pub fn selected<'a>(
+    status: &'a ClusterStatus,
+    nodes: &'a [NodeId],
+) -> impl Iterator<Item = &'a NodeView> {
+    status.nodes.iter().filter(|node| nodes.contains(&node.id))
+}

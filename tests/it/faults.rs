@@ -1,0 +1,112 @@
+//! The table of faults: their ids, preconditions and ends.
+
+use serde_json::{Value, json};
+
+use crate::user::User;
+use crate::wait::until;
+
+fn words(command: &str) -> Vec<&str> {
+    command.split(' ').collect()
+}
+
+fn active(user: &User) -> Value {
+    let faults = user.data(&["faults"]);
+    faults
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|fault| fault["id"].clone())
+        .collect()
+}
+
+#[test]
+fn heal_ends_one_fault_of_any_kind_or_all() {
+    let user = User::new();
+    user.up(&["--client-links"]);
+    for command in [
+        "disk fill 1",
+        "kill 3",
+        "pause 2",
+        "net cut 1..2",
+        "net cut 1..3",
+        "net slow client=1 5ms",
+    ] {
+        user.ok(&words(command));
+    }
+    let mut left = vec![1, 2, 3, 4, 5, 6];
+    for id in [4, 6, 3] {
+        assert_eq!(user.data(&["heal", &id.to_string()])["ended"][0]["id"], id);
+        left.retain(|other| *other != id);
+        assert_eq!(active(&user), json!(left));
+    }
+    user.fails(&["heal", "4"], 5, "no active fault has the id 4");
+    user.ok(&["heal"]);
+    assert_eq!(active(&user), json!([]));
+    user.ok(&words("topic create orders"));
+    user.ok(&words("produce orders --count 10"));
+}
+
+#[tokio::test]
+async fn each_kind_of_fault_ends_after_its_time() {
+    let user = User::new();
+    user.up(&["--client-links"]);
+    for command in [
+        "disk fill 1",
+        "net reset 1=2",
+        "net cut client..1",
+        "pause 2",
+        "kill 3",
+    ] {
+        user.ok(&words(&format!("{command} --for 200ms")));
+    }
+    user.ok(&words("net cut 1..2 --for 1ms"));
+    until("all faults have ended", async || {
+        let left = active(&user);
+        (left == json!([])).then_some(()).ok_or(left.to_string())
+    })
+    .await;
+    assert!(!user.cluster().join("node-1/data/quota").exists());
+}
+
+#[test]
+fn the_number_of_network_faults_is_limited() {
+    let user = User::new();
+    user.up(&["--nodes", "2"]);
+    for _ in 0..64 {
+        user.ok(&words("net slow 1=2 1ms"));
+    }
+    user.fails(&words("net cut 1..2"), 5, "64 faults are already active");
+}
+
+#[test]
+fn losing_a_disk_needs_consent_and_a_node_that_is_down() {
+    let user = User::new();
+    user.up(&[]);
+    let data = user.cluster().join("node-2/data");
+    user.fails(&words("disk lose 2 --accept-loss"), 5, "chronik-dev kill 2");
+    user.ok(&words("kill 2"));
+    user.fails(&words("disk lose 2"), 5, "--accept-loss");
+    user.fails(&words("disk fill 2"), 5, "node-2 is not ready");
+    assert!(data.exists());
+    user.ok(&words("disk lose 2 --accept-loss"));
+    assert!(!data.exists());
+    user.ok(&["heal"]);
+}
+
+#[test]
+fn a_full_disk_ends_with_its_supervisor() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    assert_eq!(
+        user.data(&words("disk fill 1"))["proof"],
+        "node-1 reports a full disk"
+    );
+    for command in [
+        "down",
+        "up -d",
+        "topic create orders",
+        "produce orders --count 10",
+    ] {
+        user.ok(&words(command));
+    }
+}

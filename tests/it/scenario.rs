@@ -17,10 +17,10 @@ fn temporary(user: &User) -> Vec<String> {
 
 /// Whether a scenario found no violated invariant. A gap above its limit is accepted, because the
 /// machine may be busy with other work.
-fn keeps_the_laws(scenario: &Value) -> bool {
+fn keeps_the_invariants(scenario: &Value) -> bool {
     let budget = |anomaly: &Value| {
         let what = anomaly["what"].as_str().unwrap_or_default();
-        anomaly["law"] == "progress" && !what.contains("until it was stopped")
+        anomaly["invariant"] == "progress" && !what.contains("until it was stopped")
     };
     let anomalies = scenario["anomalies"].as_array().unwrap();
     let failed_so = scenario["verdict"] == "fail" && !anomalies.is_empty();
@@ -33,7 +33,7 @@ fn lawful(user: &User, words: &[&str]) -> Vec<Value> {
     let scenarios = envelope["data"]["scenarios"].take();
     let scenarios = scenarios.as_array().unwrap();
     assert!(
-        scenarios.iter().all(keeps_the_laws),
+        scenarios.iter().all(keeps_the_invariants),
         "exit code {code}: {scenarios:#?}"
     );
     assert_eq!(temporary(user), [""; 0], "the cluster is removed");

@@ -118,7 +118,9 @@ fn broken(envelope: &Value) -> BTreeSet<&str> {
     let scenarios = envelope["data"]["scenarios"].as_array();
     let scenarios = scenarios.into_iter().flatten();
     let anomalies = scenarios.filter_map(|one| one["anomalies"].as_array());
-    let invariants = anomalies.flatten().filter_map(|it| it["law"].as_str());
+    let invariants = anomalies
+        .flatten()
+        .filter_map(|it| it["invariant"].as_str());
     invariants.collect()
 }
 
@@ -161,7 +163,7 @@ fn listed() -> BTreeSet<String> {
 }
 
 #[test]
-fn each_bug_is_caught_by_its_scenario_for_the_law_that_it_breaks() {
+fn each_bug_is_caught_by_its_scenario_for_the_invariant_that_it_breaks() {
     let results = in_turn(|| run_all(&TABLE));
     let failed = results.iter().any(Result::is_err);
     assert!(!failed, "{results:#?}");

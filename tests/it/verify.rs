@@ -175,10 +175,13 @@ async fn a_sound_history_passes() {
     assert_eq!(data["counts"]["acked"], RECORDS);
     assert_eq!(data["counts"]["read"], RECORDS);
     assert_eq!(data["counts"]["lost"], 0);
-    assert_eq!(data["laws"].as_array().unwrap().len(), Invariant::ALL.len());
-    assert_eq!(data["laws"][0]["law"], "acked-is-durable");
-    assert_eq!(data["laws"][0]["result"], "passed");
-    assert_eq!(data["laws"][7]["result"], "not-applicable");
+    assert_eq!(
+        data["invariants"].as_array().unwrap().len(),
+        Invariant::ALL.len()
+    );
+    assert_eq!(data["invariants"][0]["invariant"], "acked-is-durable");
+    assert_eq!(data["invariants"][0]["result"], "passed");
+    assert_eq!(data["invariants"][7]["result"], "not-applicable");
 }
 
 #[tokio::test]
@@ -238,9 +241,12 @@ async fn a_history_that_was_cut_on_the_way_accuses_nobody() {
         (Some(7), "INCONCLUSIVE"),
         "{ran}"
     );
-    let laws = ran.envelope["data"]["laws"].as_array().unwrap();
-    for law in ["metadata-agrees", "replicas-converge"] {
-        let verdict = laws.iter().find(|verdict| verdict["law"] == law).unwrap();
+    let invariants = ran.envelope["data"]["invariants"].as_array().unwrap();
+    for invariant in ["metadata-agrees", "replicas-converge"] {
+        let verdict = invariants
+            .iter()
+            .find(|verdict| verdict["invariant"] == invariant)
+            .unwrap();
         assert_eq!(verdict["result"], "unknown", "{ran}");
     }
 }

@@ -80,7 +80,7 @@ fn load(args: &Args) -> Result<History, Failure> {
 }
 
 fn json(history: &History, judgement: &CheckReport) -> Value {
-    let invariants: Vec<Value> = judgement.invariants.iter().map(law).collect();
+    let invariants: Vec<Value> = judgement.invariants.iter().map(invariant).collect();
     let anomalies: Vec<_> = judgement.violations().collect();
     json!({
         "scenario": history.header.scenario,
@@ -89,15 +89,15 @@ fn json(history: &History, judgement: &CheckReport) -> Value {
         "took_ms": history.end.map(|end| millis(end.at.duration())),
         "verdict": judgement.verdict,
         "reasons": judgement.reasons,
-        "laws": invariants,
+        "invariants": invariants,
         "counts": judgement.counts,
         "anomalies": anomalies,
     })
 }
 
-fn law(verdict: &InvariantReport) -> Value {
+fn invariant(verdict: &InvariantReport) -> Value {
     json!({
-        "law": verdict.invariant,
+        "invariant": verdict.invariant,
         "result": verdict.result,
         "examined": verdict.examined,
         "broken": verdict.broken,

@@ -54,7 +54,6 @@ impl InvariantResult {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct InvariantReport {
-    #[serde(rename = "law")]
     pub invariant: Invariant,
     pub result: InvariantResult,
     /// Number of checked items, such as records, commits or nodes.
@@ -70,7 +69,6 @@ pub struct InvariantReport {
 /// A violation of an invariant, with the events that explain it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    #[serde(rename = "law")]
     pub invariant: Invariant,
     /// A description in one line.
     pub what: String,
@@ -126,7 +124,6 @@ pub struct CheckReport {
     pub verdict: Verdict,
     /// Why the verdict is not "passed", one line each.
     pub reasons: Vec<String>,
-    #[serde(rename = "laws")]
     pub invariants: Vec<InvariantReport>,
     pub counts: Counts,
 }

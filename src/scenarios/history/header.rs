@@ -54,7 +54,7 @@ impl Header {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InapplicableInvariant {
-    #[serde(rename = "law")]
+    #[serde(alias = "law")]
     pub invariant: Invariant,
     /// Why the invariant does not apply, for example "this scenario has no consumer group".
     pub why: String,

@@ -76,7 +76,7 @@ fn status(invariant: &InvariantReport) -> TestCaseStatus {
         InvariantResult::Passed => TestCaseStatus::success(),
         InvariantResult::Failed => {
             let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-            status.set_type("law");
+            status.set_type("invariant");
             status.set_message(violations(invariant));
             let shown: Vec<String> = invariant.anomalies.iter().map(violation_text).collect();
             status.set_description(shown.join("\n"));

@@ -169,7 +169,7 @@ const MUTATIONS: [(&str, Invariant, Spoil); 36] = [
 ];
 
 #[test]
-fn every_mutation_is_caught_by_its_law() {
+fn every_mutation_is_caught_by_its_invariant() {
     for (name, invariant, spoil) in MUTATIONS {
         let mut spoilt = 0;
         for seed in SEEDS {

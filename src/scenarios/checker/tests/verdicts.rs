@@ -139,7 +139,7 @@ fn an_interrupted_scenario_is_unknown() {
 }
 
 #[test]
-fn a_law_that_saw_nothing_is_unknown_unless_it_has_no_matter() {
+fn an_invariant_that_saw_nothing_is_unknown_unless_it_has_no_matter() {
     let mut history = clean(1, Shape::SMALL);
     history.commits.clear();
     history.committed.clear();

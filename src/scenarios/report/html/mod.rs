@@ -335,7 +335,7 @@ fn checks(run: &RunReport) -> Markup {
     html! {
         h3 { "Checks" }
         div.scroll {
-            table.laws {
+            table.invariants {
                 thead {
                     tr { th { "check" } th { "result" } th.count { "examined" } th.count { "violations" } th { "remarks" } }
                 }
@@ -385,7 +385,7 @@ fn grouped(number: u64) -> String {
 fn violation_section(violation: &Violation, open: bool) -> Markup {
     html! {
         details.example open[open] {
-            summary { span.law { (violation.invariant) } " " (violation.what) }
+            summary { span.invariant { (violation.invariant) } " " (violation.what) }
             (place(violation))
             @if !violation.evidence.is_empty() {
                 ol.evidence {

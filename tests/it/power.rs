@@ -39,7 +39,7 @@ async fn data_dirs(cluster: &Cluster) -> Vec<std::path::PathBuf> {
 }
 
 /// Simulates `cuts` power losses under load. `seed` determines their times and the lost data.
-async fn lose_power(cluster: &Cluster, seed: u64, cuts: u64) {
+async fn lose_power(cluster: &Cluster, seed: u64, cuts: u64) -> Loaded<'_> {
     let dirs = data_dirs(cluster).await;
     let mut rng = StdRng::seed_from_u64(seed);
     let orders = Loaded::create(cluster, "orders", 3).await;
@@ -61,6 +61,15 @@ async fn lose_power(cluster: &Cluster, seed: u64, cuts: u64) {
         Box::pin(load).await;
     }
     orders.say_gaps("power lost and back");
+    orders
+}
+
+#[tokio::test]
+async fn a_hundred_power_cuts_lose_nothing_acked() {
+    let cluster = with_ledgers("").await;
+    let seed = rand::random();
+    tell(&format!("seed of the power losses: {seed}"));
+    let orders = lose_power(&cluster, seed, CUTS).await;
     for node in NODES {
         let log = cluster.log(node);
         let damage = log.lines().find(|line| line.contains("damaged log"));
@@ -69,20 +78,14 @@ async fn lose_power(cluster: &Cluster, seed: u64, cuts: u64) {
     orders.judge().await;
 }
 
-#[tokio::test]
-async fn a_hundred_power_cuts_lose_nothing_acked() {
-    let cluster = with_ledgers("").await;
-    let seed = rand::random();
-    tell(&format!("seed of the power losses: {seed}"));
-    lose_power(&cluster, seed, CUTS).await;
-}
-
 /// Proves that the power loss test fails if the code skips a sync.
 #[cfg(feature = "planted-bugs")]
 #[tokio::test]
 async fn a_sync_left_out_is_noticed() {
     let cluster = with_ledgers("forget wal\n").await;
-    let lost = std::panic::AssertUnwindSafe(lose_power(&cluster, 1, CUTS / 10));
-    let noticed = futures::FutureExt::catch_unwind(lost).await.is_err();
-    assert!(noticed, "the skipped WAL sync was not noticed");
+    let report = lose_power(&cluster, 1, CUTS / 10).await.check().await;
+    let is_lost = report
+        .violations()
+        .any(|violation| violation.invariant == chronik_dev::model::Invariant::AckedIsDurable);
+    assert!(is_lost, "{report:#?}");
 }

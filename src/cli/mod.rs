@@ -1,9 +1,8 @@
 //! The command line. Only this module reads arguments and the environment, prints and exits.
 //!
-//! Each command has its own file. `arguments` lists the commands, `printer` prints their messages,
-//! `outcome` has their results, and `render` turns results into text or JSON. Exit codes and the
-//! JSON output of `--json` are a stable interface (see `outcome`). The supervisor, not this module,
-//! decides what happens to a cluster.
+//! `arguments` lists the commands, and each has a module in `commands`. `context` has what they share,
+//! and `output` their results as text or JSON. Exit codes and the JSON output of `--json` are a stable
+//! interface (see `output::outcome`). The supervisor, not this module, decides what happens to a cluster.
 
 mod arguments;
 mod commands;

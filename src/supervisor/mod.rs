@@ -5,7 +5,7 @@
 //! `process/` starts, signals and reaps processes. The supervisor depends only on a node's
 //! spec file, its reports, its exit code and the requests that any client can send. So this module
 //! never imports `node`. It prints nothing and reads no environment variables. Its errors name the
-//! problem; `cli/advice.rs` writes the advice.
+//! problem; `cli/output/advice.rs` writes the advice.
 //!
 //! ```text
 //!  up (foreground) ──▶ supervise() ─┐                 ┌─▶ node-1 (stdin, stdout: reports)

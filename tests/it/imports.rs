@@ -1,11 +1,11 @@
-//! The import rule: which top-level module may import which.
+//! The import rule: which module may import which.
 //!
 //! ```text
 //! L4 cli  >  L3 scenarios  >  L2 supervisor | node  >  L1 ports, client  >  L0 model, protocol
 //! ```
 //! `platform` is below all layers.
 //! A module may only import modules of lower layers. `supervisor` and `node` are on one layer: they
-//! run as separate processes. `scenarios` must not import `node`. In `cli`, only `cli/node.rs` may
+//! run as separate processes. `scenarios` must not import `node`. In `cli`, only `cli/commands/node.rs` may
 //! import `node`. The rule applies to test code too. The check searches the source text for paths;
 //! it does not resolve types.
 
@@ -25,8 +25,26 @@ const MODULES: [(&str, i8); 9] = [
     ("cli", 4),
 ];
 
+/// Within each of these folders, a module imports only those after it. Test code is exempt.
+const ORDERS: [(&str, &str); 4] = [
+    ("cli", "arguments commands context output"),
+    (
+        "scenarios",
+        "bench catalog runner report application nemesis workload checker metrics machine error history",
+    ),
+    (
+        "supervisor",
+        "run handle control actor startup engine relay probe process state_dir api",
+    ),
+    (
+        "node",
+        "start shutdown requests search http broker transactions consumer_groups coordinator cluster \
+         partition leadership metadata raft link storage retry report logging identity planted_bugs error",
+    ),
+];
+
 /// The only file of `cli` that may import `node`.
-const NODE_ENTRY: &str = "cli/node.rs";
+const NODE_ENTRY: &str = "cli/commands/node.rs";
 
 fn layer(module: &str) -> Option<i8> {
     let found = MODULES.iter().find(|(name, _)| *name == module);
@@ -46,14 +64,22 @@ fn violation(file: &str, module: &str, imported: &str) -> Option<String> {
 /// The top-level modules that a source text names: `crate::module`, `crate::{module, ...}` or
 /// `chronik_dev::module`.
 fn imports(source: &str) -> Vec<String> {
+    names_after(&["crate::", "chronik_dev::"], source)
+}
+
+/// The names that follow one of the prefixes at the beginning of a path.
+fn names_after(prefixes: &[&str], source: &str) -> Vec<String> {
     let code: String = source
         .lines()
         .map(without_comment)
         .collect::<Vec<_>>()
         .join("\n");
     let mut modules = Vec::new();
-    for root in ["crate::", "chronik_dev::"] {
-        for (at, _) in code.match_indices(root) {
+    for root in prefixes {
+        for (at, _) in code
+            .match_indices(root)
+            .filter(|(at, _)| !code[..*at].ends_with("::"))
+        {
             let rest = &code[at + root.len()..];
             match rest.strip_prefix('{') {
                 Some(group) => modules.extend(first_names(group)),
@@ -96,6 +122,30 @@ fn word(text: &str) -> Option<String> {
     (!word.is_empty()).then(|| word.to_owned())
 }
 
+/// The modules that a file imports against the order of its folder. `file` is relative to that folder.
+fn upward_imports(folder: &str, order: &str, file: &str, source: &str) -> Vec<String> {
+    let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
+    let path: Vec<&str> = module.split('/').collect();
+    if path
+        .iter()
+        .any(|name| ["mod", "tests", "fixture"].contains(name))
+    {
+        return Vec::new();
+    }
+    let order: Vec<&str> = order.split(' ').collect();
+    let own = order
+        .iter()
+        .position(|name| *name == path[0])
+        .unwrap_or_else(|| panic!("add {folder}/{} to ORDERS", path[0]));
+    let code = source.split("mod tests {").next().unwrap();
+    let mut found = names_after(
+        &[&format!("crate::{folder}::"), &"super::".repeat(path.len())],
+        code,
+    );
+    found.retain(|name| order[..own].contains(&name.as_str()));
+    found
+}
+
 fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -122,6 +172,34 @@ fn modules_import_lower_layers_only() {
     }
     assert!(files.len() > MODULES.len(), "the sources were found");
     assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn imports_go_down_within_each_folder() {
+    for (folder, order) in ORDERS {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("src")
+            .join(folder);
+        let mut files = Vec::new();
+        sources(&root, &mut files);
+        for path in files {
+            let file = path.strip_prefix(&root).unwrap().to_str().unwrap();
+            let upward = upward_imports(folder, order, file, &fs::read_to_string(&path).unwrap());
+            assert!(upward.is_empty(), "src/{folder}/{file} imports {upward:?}");
+        }
+    }
+}
+
+#[test]
+fn an_upward_import_within_a_folder_is_reported() {
+    let upward = |file, source| upward_imports("node", "raft link", file, source);
+    assert_eq!(
+        upward("link/rpc.rs", "use crate::node::{raft::Vote};"),
+        ["raft"]
+    );
+    assert_eq!(upward("link/mod.rs", "use super::raft;"), ["raft"]);
+    assert!(upward("link/rpc.rs", "use super::raft;").is_empty());
+    assert!(upward("raft/mod.rs", "use super::link;").is_empty());
 }
 
 #[test]
@@ -173,7 +251,7 @@ fn forbidden_imports_are_reported() {
     );
     assert_eq!(caught("scenarios/mod.rs", "crate::node::run(&spec)"), 1);
     assert_eq!(caught("cli/up.rs", "use crate::node;"), 1);
-    assert_eq!(caught("cli/node.rs", "use crate::node;"), 0);
+    assert_eq!(caught("cli/commands/node.rs", "use crate::node;"), 0);
     assert_eq!(
         caught(
             "model/mod.rs",

@@ -8,10 +8,10 @@ mod commands;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::error::{ScenarioError, until};
 use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
 use super::workload::RunContext;
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, until};
 use crate::scenarios::history::Event;
 use crate::supervisor::{
     ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId, HealScope, LinkFault,

@@ -6,10 +6,8 @@
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
 use super::text::{distribution, one_line, seconds, several, title, value};
 use crate::model::Invariant;
-use crate::scenarios::catalog;
 use crate::scenarios::checker::Conclusion;
 use crate::scenarios::metrics::{Metric, Unit};
-use crate::scenarios::runner::Scenario;
 
 /// The meaning of a span, from which `cli` chooses a colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -263,8 +261,8 @@ fn own_results(scenario: &ScenarioReport) -> Vec<Option<String>> {
     let recovered = || after(Metric::Recovered, "messages recovered");
     let rejoined = || before("rejoin in", Metric::Rejoin);
     let handover = || before("handover gap", Metric::HandoverGap);
-    match catalog::find(&scenario.name) {
-        Ok(found) if found == catalog::clean_startup::SCENARIO => vec![
+    match scenario.name.as_str() {
+        "clean-startup" => vec![
             after(Metric::Formation, "formation"),
             Some(format!(
                 "{}/{} nodes healthy",
@@ -272,23 +270,23 @@ fn own_results(scenario: &ScenarioReport) -> Vec<Option<String>> {
                 run.header.nodes.len()
             )),
         ],
-        Ok(found) if found == catalog::node_failure_recovery::SCENARIO => {
+        "node-failure-recovery" => {
             vec![before("Node rejoined in", Metric::Rejoin)]
         }
-        Ok(found) if found == catalog::leader_failover::SCENARIO => {
+        "leader-failover" => {
             vec![
                 before("Failover in", Metric::Failover),
                 recovered(),
                 rejoined(),
             ]
         }
-        Ok(found) if found == catalog::graceful_shutdown::SCENARIO => vec![
+        "graceful-shutdown" => vec![
             before("Shutdown in", Metric::Shutdown),
             run.remaining
                 .map(|nodes| format!("{nodes} nodes remain healthy")),
             handover(),
         ],
-        Ok(found) if found == catalog::metadata_persistence::SCENARIO => {
+        "metadata-persistence" => {
             let topics = run.metrics.value(Metric::Topics);
             vec![
                 topics.map(|topics| several(topics as usize, "topic")),
@@ -337,15 +335,15 @@ fn figure(scenario: &ScenarioReport, metric: Metric) -> Option<String> {
 
 /// The scenario that is designed to measure a metric. If it ran, [`one`] ignores the values that
 /// other scenarios measured.
-fn home(metric: Metric) -> Option<Scenario> {
+fn home(metric: Metric) -> Option<&'static str> {
     Some(match metric {
-        Metric::Formation => catalog::clean_startup::SCENARIO,
-        Metric::Election | Metric::Failover => catalog::leader_failover::SCENARIO,
-        Metric::Rejoin => catalog::node_failure_recovery::SCENARIO,
-        Metric::Shutdown | Metric::HandoverGap => catalog::graceful_shutdown::SCENARIO,
-        Metric::Replicated | Metric::Consumed => catalog::topic_replication::SCENARIO,
-        Metric::Recovered | Metric::Topics => catalog::metadata_persistence::SCENARIO,
-        Metric::Overlapped => catalog::chaos::SCENARIO,
+        Metric::Formation => "clean-startup",
+        Metric::Election | Metric::Failover => "leader-failover",
+        Metric::Rejoin => "node-failure-recovery",
+        Metric::Shutdown | Metric::HandoverGap => "graceful-shutdown",
+        Metric::Replicated | Metric::Consumed => "topic-replication",
+        Metric::Recovered | Metric::Topics => "metadata-persistence",
+        Metric::Overlapped => "chaos",
         Metric::LongestGap => return None,
     })
 }
@@ -363,7 +361,7 @@ fn line(metric: Metric, says: &str) -> Line {
 
 /// The value of the metric's own scenario. Without that, the largest value and where it is from.
 fn one(report: &Report, metric: Metric) -> Option<Line> {
-    let home = home(metric).map(|scenario| scenario.name);
+    let home = home(metric);
     if let Some(scenario) = report.scenarios.iter().find(|one| Some(&*one.name) == home) {
         let Some(says) = says(scenario, metric) else {
             return Some(line(metric, "").and(SpanStyle::Doubt, "not measured"));

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::RunPlan;
-use super::delays;
 use super::expectations::ActiveException;
 use super::target::{Target, TargetCluster};
+use super::{RunPlan, delays};
 use crate::client::admin::{self, ClusterView};
 use crate::model::NodeId;
 use crate::scenarios::error::{ScenarioError, until, until_now};

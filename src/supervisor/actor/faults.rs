@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use super::Supervisor;
 use crate::model::{Capability, NodeId};
 use crate::supervisor::api::{
-    ActiveFault, ClusterEvent, ControlError, ControlErrorCode, FaultError, NodeState, Problem,
+    ActiveFault, ClusterEvent, ControlError, ControlErrorCode, DiskFault, Fault, FaultError,
+    FaultId, NodeState, Problem, ProcessFault,
 };
 use crate::supervisor::relay::clients::no_client_links;
-use crate::supervisor::{DiskFault, Fault, FaultId, ProcessFault};
 
 /// The most network faults at one time. The others are limited by the number of nodes.
 const MAX_FAULTS: usize = 64;

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until};
 use self::context::ControlContext;
 use super::api::{
     ActiveFault, ClusterEvent, ClusterState, ClusterStatus, Command, CompletedPhase, ControlError,
-    LaunchRequest, NodeView, StartPhase,
+    Fault, FaultId, LaunchRequest, NodeView, StartPhase,
 };
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use super::process::spawn::Spawner;
@@ -32,7 +32,6 @@ use super::relay::clients::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::prepare::PreparedCluster;
 use super::state_dir::{ClaimedDir, DirectoryError};
-use super::{Fault, FaultId};
 use crate::model::{ClientListener, ClusterSpec, NodeId};
 use crate::ports::PortLease;
 use node_entry::NodeEntry;

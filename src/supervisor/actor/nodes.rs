@@ -8,15 +8,16 @@ use super::{Event, Supervisor};
 use crate::model::{Capability, ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
 use crate::ports::BindError;
 use crate::supervisor::api::{
-    ClusterEvent, ControlError, ControlErrorCode, NodeState, Problem, ProcessExit,
+    ClusterEvent, ControlError, ControlErrorCode, Fault, NodeState, Problem, ProcessExit,
+    ProcessFault,
 };
 use crate::supervisor::engine::launch::NodeTemplates;
 use crate::supervisor::engine::poll::NodePoller;
+use crate::supervisor::probe;
 use crate::supervisor::process::event::NodeEvent;
 use crate::supervisor::process::task::{self, MAX_COMMANDS};
 use crate::supervisor::relay::clients::ClientRelays;
 use crate::supervisor::state_dir::DirectoryError;
-use crate::supervisor::{Fault, ProcessFault, probe};
 
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {

@@ -7,8 +7,7 @@ use super::node_entry::NodeEntry;
 use super::readiness::ClusterStart;
 use super::{Supervisor, SupervisorExit};
 use crate::model::NodeId;
-use crate::supervisor::Fault;
-use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode};
+use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode, Fault};
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {

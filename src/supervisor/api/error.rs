@@ -55,7 +55,7 @@ impl ControlErrorCode {
     }
 }
 
-/// A problem that a user can solve. `cli/advice.rs` says how.
+/// A problem that a user can solve. `cli/output/advice.rs` says how.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Problem {
     NoCluster,

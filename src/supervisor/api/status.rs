@@ -1,6 +1,6 @@
 //! The state of a cluster as `up --json`, `status` and the control socket show it.
 //!
-//! Field names and shapes are a stable interface. `control/probe.rs` adds each node's partition
+//! Field names and shapes are a stable interface. `supervisor/probe.rs` adds each node's partition
 //! counts and lag. These fields are empty for a node that does not answer.
 
 use std::fmt;

@@ -9,10 +9,9 @@ use super::election::{ElectionGroup, ElectionMeasurement};
 use super::injector;
 use super::node_waits::{selected, wait_started};
 use crate::model::NodeId;
-use crate::supervisor::Fault;
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
-    ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode,
+    ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode, Fault,
     InjectedFault, NodeAction, NodeState, NodeView, Problem, SelectorContext,
 };
 

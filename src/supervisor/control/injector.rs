@@ -20,13 +20,13 @@ use crate::model::{Capability, NodeId, NodeStatus};
 use crate::supervisor::actor::Event;
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
-    ActiveFault, ClusterStatus, Command, ControlError, ControlErrorCode, InjectedFault, LinkEffect,
-    LinkFault, NodeAction, NodeState, NodeView, Problem,
+    ActiveFault, ClusterStatus, Command, ControlError, ControlErrorCode, DiskFault, Fault,
+    HealScope, InjectedFault, LinkEffect, LinkFault, NodeAction, NodeState, NodeView, Problem,
+    ProcessFault,
 };
 use crate::supervisor::probe::{
     detached_broker, metadata_within, node_statuses, wait_until_ports_close,
 };
-use crate::supervisor::{DiskFault, Fault, HealScope, ProcessFault};
 
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
 const PAUSED_WITHIN: Duration = Duration::from_secs(3);

@@ -25,16 +25,16 @@ use crate::model::show_duration;
 use crate::ports::ACCEPT_PAUSE;
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
-    ClusterName, ClusterState, ClusterStatus, ControlError, ControlErrorCode, NodeState, Request,
-    Response,
+    ClusterName, ClusterState, ClusterStatus, ControlError, ControlErrorCode, HealScope, NodeState,
+    Request, Response,
 };
+use crate::supervisor::probe;
 use crate::supervisor::process::lines::Lines;
 use crate::supervisor::relay::clients::no_client_links;
 use crate::supervisor::relay::clients::recorder::SharedRecorder;
 use crate::supervisor::startup::error::StartError;
 use crate::supervisor::state_dir::ClusterDir;
 use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
-use crate::supervisor::{HealScope, probe};
 
 /// Maximum number of connections. More clients wait in the backlog.
 const MAX_CONNECTIONS: usize = 64;

@@ -5,7 +5,7 @@
 //! | start | `node --spec` | the command of the engine file (`launch`) |
 //! | readiness and roles | reports on stdout | Kafka requests (`poll`) |
 //! | replicas | `/status` | Kafka requests (`client::status`) |
-//! | probe of a link | HTTP/2 | the protocol of the engine file (`network::link_probe`) |
+//! | probe of a link | HTTP/2 | the protocol of the engine file (`relay::peers::link_probe`) |
 
 pub mod launch;
 pub mod poll;

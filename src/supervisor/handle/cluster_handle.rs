@@ -16,18 +16,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
 use crate::model::{Capability, ClusterSpec, Engine, NodeId};
+use crate::supervisor::api::traffic::{Activity, Traffic};
 use crate::supervisor::api::{
     ActionRequest, ActionResult, ActiveFault, ClusterEvent, ClusterName, ClusterStatus, Command,
-    ControlError, ControlErrorCode, InjectedFault, NodeAction, NodeView, Problem, Request,
-    Response, Selector,
+    ControlError, ControlErrorCode, Fault, HealScope, InjectedFault, NodeAction, NodeView, Problem,
+    Request, Response, Selector,
 };
 use crate::supervisor::probe::{metadata_within, wait_until_ports_close};
 use crate::supervisor::process::lines::Lines;
 use crate::supervisor::relay::peers::link_probe::{self, LinkProbeError};
 use crate::supervisor::state_dir::user_dirs::{UserDirs, socket_name};
 use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
-use crate::supervisor::traffic::{Activity, Traffic};
-use crate::supervisor::{Fault, HealScope};
 
 /// How long a new supervisor may take to bind its socket.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);

@@ -9,8 +9,7 @@ use rand::{Rng, SeedableRng};
 
 use super::ClusterDir;
 use crate::model::NodeId;
-use crate::supervisor::DiskFault;
-use crate::supervisor::api::FileClass;
+use crate::supervisor::api::{DiskFault, FileClass};
 
 /// Number of bytes that are zeroed in a damaged file: a page of the file system.
 const PAGE: u64 = 4096;

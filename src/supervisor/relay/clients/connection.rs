@@ -25,8 +25,7 @@ use super::rewrite::{self, Rejection};
 use crate::model::defaults::{FIRST_FRAME_DEADLINE, MAX_FRAME_BYTES};
 use crate::model::{ClientListener, NodeId};
 use crate::protocol::frame::{self, RequestHead};
-use crate::supervisor::api::{ClientEffect, ClientFault};
-use crate::supervisor::{Fault, FaultId};
+use crate::supervisor::api::{ClientEffect, ClientFault, Fault, FaultId};
 
 /// The first byte of a TLS handshake. A Kafka frame that began with it would have 369 MB.
 const TLS_HANDSHAKE: u8 = 0x16;

@@ -24,8 +24,7 @@ use self::connection::ActiveClientFault;
 use super::runtime::RelayRuntime;
 use crate::model::{ClientListener, ClusterSpec, NodeId};
 use crate::ports::{BindError, accept, bind_address};
-use crate::supervisor::FaultId;
-use crate::supervisor::api::{ClientFault, ControlError, ControlErrorCode, Problem};
+use crate::supervisor::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
 use connection::ClientRoute;
 use recorder::SharedRecorder;
 

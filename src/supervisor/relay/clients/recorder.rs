@@ -9,7 +9,7 @@ use crate::model::NodeId;
 use crate::supervisor::api::traffic::{
     Activity, Client, FaultPeriod, Incident, IncidentKind, Partition, Traffic,
 };
-use crate::supervisor::{Fault, FaultId};
+use crate::supervisor::api::{Fault, FaultId};
 
 /// Room for about a million batches, fetches and commits.
 const MAX_BYTES: usize = 192 << 20;

@@ -286,5 +286,8 @@ fn what_makes_no_sense_is_refused() {
     );
     assert_eq!(code(&["clean-startup", "--cluster", "none"]), Some(6));
     let listed = user.data(&["scenario", "--list"]);
-    assert_eq!(listed.as_array().unwrap().len(), 20);
+    assert_eq!(
+        listed.as_array().unwrap().len(),
+        chronik_dev::scenarios::catalog::ALL.len()
+    );
 }

@@ -3,7 +3,7 @@
 //! The published crate of this name builds tables for sixteen bucket widths when the first
 //! histogram is created. This takes time and 25 MB of memory in each node process, for statistics
 //! that only openraft uses. This crate needs half a kilobyte per histogram. It has only the
-//! functions that openraft calls. ARCHITECTURE.md says when it can be removed.
+//! functions that openraft calls. It can be removed when the published crate builds its tables on demand.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -9,7 +9,7 @@
 //! 4. The old members leave the group.
 //! 5. When the remaining ones have that entry, metadata records the end. Removed nodes delete their logs.
 //!
-//! ARCHITECTURE.md says why no step loses a record.
+//! docs/design/moves.md says why no step loses a record.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex};

@@ -6,6 +6,7 @@ another one, which turns a program of clients/ into the command that runs it wit
 
 import os
 import shlex
+import shlex
 import shutil
 import subprocess
 import sys
@@ -25,6 +26,8 @@ def run(*words, **options):
 
 
 def root(*words):
+    is_allowed = os.geteuid() == 0 or os.environ.get("ALLOW_SUDO") == "1"
+    assert is_allowed, f"this needs root: {shlex.join(map(str, words))}\nrun it yourself, or set ALLOW_SUDO=1"
     with ONE_AT_A_TIME:
         run(*([] if os.geteuid() == 0 else ["sudo"]), *words)
 
@@ -32,8 +35,7 @@ def root(*words):
 def need(program, package):
     """Installs Debian's package if the program is absent."""
     if not shutil.which(program):
-        root("apt-get", "update", "-qq")
-        root("apt-get", "install", "-y", "-qq", package)
+        root("sh", "-c", f"apt-get update -qq && apt-get install -y -qq {package}")
 
 
 def once(folder, install):

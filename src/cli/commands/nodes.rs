@@ -202,6 +202,7 @@ mod tests {
     #[test]
     fn an_election_is_told_in_one_line() {
         let acted = ActionResult {
+            faults: Vec::new(),
             nodes: vec![crate::model::NodeId(1)],
             took_ms: 3.25,
             old_leader: Some("node-1".into()),

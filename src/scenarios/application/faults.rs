@@ -161,15 +161,7 @@ impl FaultDriver<'_> {
                 self.handle
                     .inject(Fault::Link(LinkFault::Partition(sides)), None)
                     .await?;
-                // Half of another engine's limit is enough for its usual failover.
-                let election = self
-                    .spec
-                    .engine
-                    .file()
-                    .map_or(self.spec.settings.election_delay(), |file| {
-                        file.limits.outage / 2
-                    });
-                self.hold(election + BROKEN).await;
+                self.hold(self.election_time() + BROKEN).await;
             }
             ApplicationFault::LongOutage => {
                 self.handle
@@ -195,6 +187,14 @@ impl FaultDriver<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Half of another engine's limit is enough for its usual failover.
+    fn election_time(&self) -> Duration {
+        let file = self.spec.engine.file();
+        file.map_or(self.spec.settings.election_delay(), |file| {
+            file.limits.outage / 2
+        })
     }
 
     /// Lets time pass. Returns false as soon as the command has ended.

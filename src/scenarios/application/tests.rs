@@ -4,10 +4,12 @@
 use super::report::FindingKind::*;
 use super::topics::{PartitionLog, StoredBatch};
 use super::*;
+use crate::model::NodeId;
 use crate::protocol::records::Record;
 use crate::scenarios::checker::Conclusion;
 use crate::scenarios::report::application_html;
 use crate::supervisor::traffic::*;
+use crate::supervisor::{Fault, FaultId, ProcessFault};
 
 const KILL: Fault = Fault::Process(NodeId(1), ProcessFault::Kill);
 

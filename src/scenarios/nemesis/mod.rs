@@ -282,15 +282,17 @@ impl Nemesis {
         let nodes = Selector::Nodes(began.nodes.clone());
         match began.kind {
             FaultKind::Kill | FaultKind::Stop => {
-                drop(handle.act(NodeAction::Start, nodes, None).await?)
+                handle.act(NodeAction::Start, nodes, None).await?;
             }
-            FaultKind::Pause => drop(handle.act(NodeAction::Resume, nodes, None).await?),
+            FaultKind::Pause => {
+                handle.act(NodeAction::Resume, nodes, None).await?;
+            }
             // The id is unknown only if the run was interrupted during the injection.
-            FaultKind::Cut | FaultKind::Slow | FaultKind::Client | FaultKind::DiskFull => drop(
+            FaultKind::Cut | FaultKind::Slow | FaultKind::Client | FaultKind::DiskFull => {
                 handle
                     .heal(id.map_or(HealScope::Network, HealScope::One))
-                    .await?,
-            ),
+                    .await?;
+            }
             // There is nothing to revert, because the node repairs its files itself.
             FaultKind::DiskLoss | FaultKind::DiskDamage => {}
             FaultKind::PowerLoss => {

@@ -44,14 +44,14 @@ pub async fn inject(
     lasting: Option<Duration>,
 ) -> Result<Vec<InjectedFault>, ControlError> {
     let (before, began) = (context.current(), Instant::now());
-    let begun = context
+    let entries = context
         .ask(|answer| Event::Inject {
             faults,
             lasting,
             answer,
         })
         .await?;
-    let proofs = begun.into_iter().map(|active| {
+    let proofs = entries.into_iter().map(|active| {
         Injection {
             context: context.clone(),
             before: &before,

@@ -2,7 +2,7 @@
 
 use super::wellformed::{assert_balanced, tags};
 use super::*;
-use crate::scenarios::checker::Verdict;
+use crate::scenarios::checker::{Conclusion, Verdict};
 
 #[test]
 fn the_samples_are_what_they_say() {

@@ -194,7 +194,6 @@ impl Model {
 mod tests {
     use super::super::fixture::{cluster, press, press_char};
     use super::*;
-    use crate::scenarios::runner::Scenario;
 
     fn model(ownership: Ownership) -> Model {
         let mut model = Model::new(String::from("dev"), ownership);

@@ -18,7 +18,7 @@ use crate::cli::commands::ui::model::{
 use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole};
 use crate::supervisor::{
     ActiveFault, ClusterEvent, ClusterState, ClusterStatus, CompletedPhase, ControlError,
-    ControlErrorCode, NodeState, ProcessExit, StartPhase,
+    ControlErrorCode, Fault, FaultId, LinkFault, NodeState, ProcessExit, ProcessFault, StartPhase,
 };
 
 const SMALL: (u16, u16) = (80, 24);

@@ -17,7 +17,6 @@ use crate::scenarios::history::{
 };
 use crate::scenarios::metrics::{FORMED, REJOINED, measure};
 use crate::scenarios::report::{Report, RunReport, ScenarioReport};
-use crate::scenarios::runner::Scenario;
 use crate::scenarios::{Invariant, catalog};
 
 pub use checked::{checked, one_of_each};

@@ -6,8 +6,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::{ONE, TWO, expect_text, is_reset, is_silent, soon, write_text};
 use crate::model::{NodeId, NodePorts, PortPlan};
-use crate::supervisor::api::LinkFault;
+use crate::supervisor::api::{LinkEffect, LinkFault};
 use crate::supervisor::relay::peers::Relays;
+use crate::supervisor::relay::peers::link_probe::LinkProbeError;
 
 const THREE: NodeId = NodeId(3);
 

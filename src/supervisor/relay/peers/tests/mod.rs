@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::edge::{Relay, RelayControl};
 use super::*;
 use crate::supervisor::api::LinkEffect::{Delay, Drop, Pass, Reset};
-use crate::supervisor::api::fault::link::MAX_DELAY;
+use crate::supervisor::api::MAX_DELAY;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

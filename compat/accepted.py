@@ -1,46 +1,101 @@
-"""Cases that are expected to fail, each with its reason: {client, or client and version: {reason: cases}}."""
+"""Cases that are expected to fail, each with its reason and its error, and the status of a case."""
 
-NO_ACLS = "access control lists are not served"
-PROXY = "the test's proxy is bypassed, because nodes name their own ports"
+import re
+from dataclasses import dataclass
+from enum import Enum
 
+from records import KILLS, LOST
+
+
+class Status(Enum):
+    PASSED = "ok"
+    SKIPPED = "skipped"
+    ACCEPTED = "failed as expected"
+    FAILED = "FAILED"
+    PASSED_THIS_TIME = "ok, although it is listed as failing in some runs"
+    UNEXPECTED_PASS = "PASSED UNEXPECTEDLY: remove it from compat/accepted.py"
+
+    @property
+    def fails_the_run(self):
+        return self in (Status.FAILED, Status.UNEXPECTED_PASS)
+
+
+@dataclass(frozen=True)
+class Failure:
+    reason: str
+    # A regular expression. A case that fails with another error is not accepted.
+    error: str
+    cases: list
+    # The failure depends on the moment of a kill, so a pass is reported but does not fail the run.
+    is_race: bool = False
+
+
+def under_kills(reason, error):
+    return [Failure(reason, error, [f"{KILLS} kills"], is_race=True)]
+
+
+# By client, or by client and version.
 ACCEPTED = {
-    "kcat": {"kcat exits when all of its connections are down at the same moment": ["20 kills"]},
-    "kafka-python 2.0.2": {"the client has no idempotent producer: it repeats records": ["20 kills"]},
-    "kafka-python 3.0.0": {"after a leader change the client checks its position before every fetch": ["20 kills"]},
-    "kafkajs": {
-        "the client drops records of a partition that moves to a broker which has already answered": ["20 kills"],
-    },
-    "sarama 1.43.3": {"the client forgets sequence numbers of buffered records (IBM/sarama#3362)": ["20 kills"]},
-    "sarama's tests": {
-        PROXY: [
-            "TestFuncAdminNetworkErrorClosesControllerConnection",
-            "TestFuncProducing",
-            "TestFuncProducingFlushing",
-            "TestFuncProducingGzip",
-            "TestFuncProducingSnappy",
-            "TestFuncProducingZstd",
-            "TestFuncProducingIdempotentWithBrokerFailure",
-        ],
-        "client quotas are not served": ["TestFuncAdminQuotas"],
-        "features cannot be changed": ["TestFuncAdminUpdateFeatures"],
-    },
-    "librdkafka's tests": {
-        NO_ACLS: ["0081_admin", "0109_auto_create_topics", "0115_producer_auth", "0119_consumer_auth"],
-        "it asks for segments of 10,000 bytes, and Kafka 4.1 requires 1 MiB": ["0077_compaction"],
-    },
-    "Kafka's tools": {
-        "client quotas are not served": [
-            "kafka-configs --alter --client-defaults --add-config consumer_byte_rate=1000000"
-        ],
-        "other features are versions of things that chronik-dev does not have": ["kafka-features describe"],
-    },
+    "kcat": under_kills("kcat exits when all of its connections are down at the same moment", "brokers are down"),
+    "kafka-python 2.0.2": under_kills("the client has no idempotent producer: it repeats records", "is there twice"),
+    "kafka-python 3.0.0": under_kills(
+        "after a leader change the client checks its position before every fetch", r"records were read \d+ s after"
+    ),
+    "kafkajs": under_kills(
+        "the client drops records of a partition that moves to a broker which has already answered",
+        "send returned without an ack",
+    ),
+    "sarama 1.43.3": under_kills(
+        "the client forgets sequence numbers of buffered records (IBM/sarama#3362)", "out of order sequence|out of sequence"
+    ),
+    "sarama's tests": [
+        Failure(
+            "the test's proxy is bypassed, because nodes name their own ports",
+            "TODO1",
+            [
+                "TestFuncAdminNetworkErrorClosesControllerConnection",
+                "TestFuncProducing",
+                "TestFuncProducingFlushing",
+                "TestFuncProducingGzip",
+                "TestFuncProducingSnappy",
+                "TestFuncProducingZstd",
+                "TestFuncProducingIdempotentWithBrokerFailure",
+            ],
+        ),
+        Failure("client quotas are not served", "TODO2", ["TestFuncAdminQuotas"]),
+        Failure("features cannot be changed", "TODO3", ["TestFuncAdminUpdateFeatures"]),
+    ],
+    "librdkafka's tests": [
+        Failure(
+            "access control lists are not served",
+            "TODO4",
+            ["0081_admin", "0109_auto_create_topics", "0115_producer_auth", "0119_consumer_auth"],
+        ),
+        Failure("it asks for segments of 10,000 bytes, and Kafka 4.1 requires 1 MiB", "TODO5", ["0077_compaction"]),
+    ],
+    "Kafka's tools": [
+        Failure(
+            "client quotas are not served",
+            "TODO6",
+            ["kafka-configs --alter --client-defaults --add-config consumer_byte_rate=1000000"],
+        ),
+        Failure(
+            "other features are versions of things that chronik-dev does not have", "TODO7", ["kafka-features describe"]
+        ),
+    ],
 }
 
 
-def reason(client, version, case):
+def expected_failure(client, version, case):
     """None if the case has to pass."""
-    for name in (f"{client} {version}", client):
-        for why, cases in ACCEPTED.get(name, {}).items():
-            if case in cases:
-                return why
-    return None
+    failures = ACCEPTED.get(f"{client} {version}", []) + ACCEPTED.get(client, [])
+    return next((failure for failure in failures if case in failure.cases), None)
+
+
+def status_of(error, expected):
+    """`error` is the text of a case's exceptions, or None if it passed. No entry excuses lost records."""
+    if expected is None:
+        return Status.PASSED if error is None else Status.FAILED
+    if error is None:
+        return Status.PASSED_THIS_TIME if expected.is_race else Status.UNEXPECTED_PASS
+    return Status.ACCEPTED if re.search(expected.error, error) and LOST not in error else Status.FAILED

@@ -64,6 +64,12 @@ class Cluster:
         own = {"BOOTSTRAP": self.bootstrap, "SEARCH": search, "METRICS": metrics, "WORK": self.folder.name}
         return {**os.environ, **own, "CLUSTER": self.name, "CHRONIK_BIN": self.binary}
 
+    def read(self, topic):
+        """All records of a topic, as "key|value"."""
+        words = ["consume", topic, "--from-beginning", "--format", "{key}|{value}", "--cluster", self.name]
+        result = subprocess.run([self.binary, *words], capture_output=True, text=True, timeout=120, check=True)
+        return result.stdout.splitlines()
+
     def kill(self, selector):
         """Returns when the partitions have new leaders and the node is back."""
         self.run("kill", selector)

@@ -1,6 +1,6 @@
 """What every Kafka client has to do: records arrive once, unchanged and in order, also when nodes are killed.
 
-A program of clients/ gets the servers, then one of these commands:
+A program of programs/ gets the servers, then one of these commands:
 
     create TOPIC...               with 3 partitions and 3 replicas
     produce TOPIC CODEC           the lines of stdin, "key|value"; ends when all are acknowledged
@@ -24,6 +24,7 @@ GROUPS = "leader:__consumer_offsets/0"
 TRANSACTIONS = "leader:__transaction_state/0"
 KEYS = 97
 PATIENCE = 120
+LOST = "the brokers lost acknowledged records"
 
 
 def lines(start, end):
@@ -46,6 +47,12 @@ def judge(read, count):
     missing = set(range(count)) - numbers
     assert not missing, f"{len(missing)} records are missing, the first is {min(missing)}"
     assert len(last_offset) == 3, f"{len(last_offset)} of 3 partitions were used"
+
+
+def check_stored(stored, count):
+    """`stored` was read without the client, so that a defect of its consumer cannot explain a missing record."""
+    missing = set(lines(0, count)) - set(stored)
+    assert not missing, f"{LOST}: {len(missing)} of {count}"
 
 
 class Program:
@@ -102,6 +109,7 @@ def failover(program):
     count = KILLS * PER_KILL
     with consuming(program, "killed", count) as read:
         produce_under_kills(program, "killed", [GROUPS])
+        check_stored(program.cluster.read("killed"), count)
     judge([line for _, line in sorted(read.items())], count)
     check_all(program, "killed", count)
 

@@ -1,11 +1,10 @@
 """Installs a version of a client from its registry, once, into .installed/.
 
 `pypi(...)`, `npm(...)` and so on return a function that installs one version into a folder and returns
-another one, which turns a program of clients/ into the command that runs it with that version.
+another one, which turns a program of programs/ into the command that runs it with that version.
 """
 
 import os
-import shlex
 import shlex
 import shutil
 import subprocess
@@ -15,7 +14,7 @@ from pathlib import Path
 
 HERE = Path(__file__).parent
 INSTALLED = HERE / ".installed"
-PROGRAMS = HERE / "clients"
+PROGRAMS = HERE / "programs"
 ONE_AT_A_TIME = threading.Lock()
 
 

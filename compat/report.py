@@ -1,8 +1,9 @@
 """Writes docs/compatibility.md. Rows of clients that did not run stay as they are."""
 
+from collections import Counter
 from pathlib import Path
 
-from accepted import reason
+from accepted import Status, expected_failure
 from matrix import MATRIX
 
 PAGE = Path(__file__).parent.parent / "docs/compatibility.md"
@@ -11,31 +12,27 @@ HEAD = """\
 
 Written by `compat/run`, which runs each client against a cluster of its own. A case is a compression codec,
 a run in which nodes are killed while the client produces and consumes, a copy in transactions, or a test of
-the client's own suite. No acknowledged record may be lost, repeated or out of order.
+the client's own suite. No acknowledged record may be lost, repeated or out of order. A skipped test is one that
+its suite leaves out here. A failure is accepted only with the error that `compat/accepted.py` names.
 
-| client | version | cases | passed | failed, and why |
-|---|---|---|---|---|
+| client | version | cases | passed | skipped | failed, and why |
+|---|---|---|---|---|---|
 """
 
 
-def totals(results):
-    """Cases that failed as expected count as passed."""
-    count = sum(map(len, results.values()))
-    failed = sum(
-        problem is not None and reason(*client, case) is None
-        for client, cases in results.items()
-        for case, problem in cases.items()
-    )
-    return count - failed, failed
-
-
 def row(client, version, results):
+    """`results` has the status of each case."""
     reasons = {}
-    for case in (case for case, problem in results.items() if problem):
-        reasons.setdefault(reason(client, version, case) or "**not expected**", []).append(case)
-    passed = len(results) - sum(map(len, reasons.values()))
+    for case, status in results.items():
+        if status is Status.FAILED:
+            reasons.setdefault("**not expected**", []).append(case)
+        elif status in (Status.ACCEPTED, Status.PASSED_THIS_TIME):
+            prefix = "" if status is Status.ACCEPTED else "in other runs: "
+            reasons.setdefault(prefix + expected_failure(client, version, case).reason, []).append(case)
+    counts = Counter(results.values())
+    passed = counts[Status.PASSED] + counts[Status.PASSED_THIS_TIME] + counts[Status.UNEXPECTED_PASS]
     why = "; ".join(f"{why} ({', '.join(cases)})" for why, cases in reasons.items())
-    return f"| {client} | {version} | {len(results)} | {passed} | {why} |"
+    return f"| {client} | {version} | {len(results)} | {passed} | {counts[Status.SKIPPED]} | {why} |"
 
 
 def write(results):
@@ -46,6 +43,6 @@ def write(results):
     for (client, version), cases in results.items():
         rows[client, version] = row(client, version, cases)
     known = [(client.name, version) for client in MATRIX for version in client.versions]
-    missing = "| {} | {} | | | no complete run yet |"
+    missing = "| {} | {} | | | | no complete run yet |"
     PAGE.parent.mkdir(exist_ok=True)
     PAGE.write_text(HEAD + "".join(rows.get(key, missing.format(*key)) + "\n" for key in known))

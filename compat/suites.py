@@ -1,6 +1,6 @@
 """What a row of the matrix runs. Each function here returns one that yields (case, function) pairs.
 
-A case fails if its function raises an AssertionError.
+A case fails if its function raises an AssertionError, and is skipped if it raises SkipTest.
 """
 
 import json
@@ -8,6 +8,7 @@ import os
 import subprocess
 from functools import partial
 from pathlib import Path
+from unittest import SkipTest
 
 import records
 from records import Program
@@ -68,11 +69,12 @@ def go_tests(package, *flags, environment):
         for event in map(json.loads, filter(lambda line: line.startswith("{"), result.stdout.splitlines())):
             test = event.get("Test", "").split("/")[0]
             printed[test] = printed.get(test, "") + event.get("Output", "")
-            if event.get("Test") == test and event["Action"] in ("pass", "fail"):
+            if event.get("Test") == test and event["Action"] in ("pass", "fail", "skip"):
                 ended[test] = event["Action"]
         assert ended, result.stdout[-2000:] + result.stderr[-2000:]
-        for test, action in sorted(ended.items()):
-            yield test, partial(expect, "pass", action, printed[test])
+        # A test without an end was running when the suite crashed or timed out.
+        for test in sorted(filter(None, printed)):
+            yield test, partial(expect, "pass", ended.get(test), printed[test])
 
     return cases
 
@@ -92,7 +94,7 @@ def sarama_servers(command, cluster):
 
 
 def librdkafka_tests(command, cluster):
-    """Those that need a broker."""
+    """It skips those that need no broker, and slow ones."""
     report, configuration = (Path(cluster.folder.name) / name for name in ("report.json", "test.conf"))
     configuration.write_text(f"metadata.broker.list={cluster.bootstrap}\ntest.timeout.multiplier=2\n")
     own = {"TEST_REPORT": report, "RDKAFKA_TEST_CONF": configuration, "BROKERS": cluster.bootstrap}
@@ -100,10 +102,11 @@ def librdkafka_tests(command, cluster):
     options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "errors": "replace"}
     result = subprocess.run([*command("test-runner"), "-L", "-Q", "-E", "-p5"], env=variables, timeout=1800, **options)
     for name, test in json.loads(report.read_text())["tests"].items():
-        if test["state"] != "SKIPPED":
-            detail = [line for line in result.stdout.splitlines() if name in line][-30:]
-            yield name, partial(expect, "PASSED", test["state"], "\n".join(detail))
+        detail = [line for line in (result.stdout + result.stderr).splitlines() if name in line][-30:]
+        yield name, partial(expect, "PASSED", test["state"], "\n".join(detail))
 
 
 def expect(expected, actual, detail):
+    if actual in ("skip", "SKIPPED"):
+        raise SkipTest
     assert actual == expected, detail[-3000:]

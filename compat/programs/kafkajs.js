@@ -16,7 +16,11 @@ async function produce(topic, codec) {
   const compression = { none: CompressionTypes.None, gzip: CompressionTypes.GZIP }[codec];
   const producer = kafka.producer({ idempotent: true, maxInFlightRequests: 1 });
   await producer.connect();
-  const send = (messages) => producer.send({ topic, acks: -1, compression, messages });
+  const send = async (messages) => {
+    // Each call has records for all three partitions.
+    const acks = await producer.send({ topic, acks: -1, compression, messages });
+    if (new Set(acks.map((ack) => ack.partition)).size < 3) throw new Error('send returned without an ack for each partition');
+  };
   let messages = [];
   for await (const line of readline.createInterface({ input: process.stdin })) {
     const [key, value] = line.split('|');

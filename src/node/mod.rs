@@ -45,7 +45,7 @@ const MOST_WORKERS: usize = 4;
 /// Linux forgets that request when the calling thread ends.
 pub fn run(spec: &NodeSpec) -> NodeExit {
     if let Err(error) = shutdown::bind_to_parent(spec.parent_pid) {
-        return fatal(&FatalError::precondition(error));
+        return fatal(&error);
     }
     let _log = logging::start();
     let runtime = match runtime(spec) {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::broker::Broker;
 use super::cluster::{self, Cluster};
 use super::leadership::GossipReceiver;
-use super::link::{PeerHandler, PeerMethod};
+use super::link::{PeerError, PeerHandler, PeerMethod};
 use super::raft::{self, RaftGroups};
 use super::search::Search;
 use crate::model::{GroupId, NodeId};
@@ -36,15 +36,15 @@ impl PeerHandler for PeerRequestRouter {
         method: PeerMethod,
         group: GroupId,
         payload: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
         match method {
             PeerMethod::Search => match self.search.borrow().clone() {
                 Some(search) => search.answer(payload).boxed(),
-                None => async { Err("search is off or not ready on this node".to_owned()) }.boxed(),
+                None => async { Err(PeerError::NoSearch) }.boxed(),
             },
             PeerMethod::Broker => match self.broker.borrow().clone() {
                 Some(broker) => broker.handle_peer_request(payload).boxed(),
-                None => async { Err("this node is still starting".to_owned()) }.boxed(),
+                None => async { Err(PeerError::Starting) }.boxed(),
             },
             PeerMethod::Propose
             | PeerMethod::Await
@@ -58,7 +58,7 @@ impl PeerHandler for PeerRequestRouter {
                 async move {
                     let started = started.wait_for(Option::is_some);
                     let started = tokio::time::timeout(START_WAIT, started).await;
-                    let cluster = started.ok().and_then(|it| it.ok()?.clone());
+                    let cluster = started.ok().and_then(|cluster| cluster.ok()?.clone());
                     cluster::handle_request(cluster, from, method, payload).await
                 }
                 .boxed()

@@ -3,19 +3,22 @@
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::error::FatalError;
+
 /// Makes this process die with its parent, where the kernel offers that. Returns an error if the
 /// parent named in the spec has already exited.
-pub fn bind_to_parent(parent: Option<u32>) -> Result<(), String> {
+pub fn bind_to_parent(parent: Option<u32>) -> Result<(), FatalError> {
     let Some(parent) = parent else { return Ok(()) };
-    crate::platform::die_with_parent()
-        .map_err(|error| format!("cannot bind this process to its parent: {error}"))?;
+    crate::platform::die_with_parent().map_err(|error| {
+        FatalError::precondition(format!("cannot bind this process to its parent: {error}"))
+    })?;
     let now = nix::unistd::getppid().as_raw();
     if u32::try_from(now) == Ok(parent) {
         return Ok(());
     }
-    Err(format!(
+    Err(FatalError::precondition(format!(
         "the launcher (process {parent}) has exited; the parent is now process {now}"
-    ))
+    )))
 }
 
 /// How a node was asked to stop.

@@ -1,12 +1,13 @@
 //! Errors that end a scenario, and functions that wait for a condition with a deadline.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::history::RecordingError;
-use crate::client::CallError;
 use crate::client::bootstrap::BootstrapError;
+use crate::client::{CallError, ClientError};
 use crate::supervisor::ControlError;
 
 /// The poll interval of [`until`].
@@ -46,12 +47,46 @@ pub enum ScenarioError {
     SearchOff,
 }
 
+/// Why a condition or an expectation does not hold.
+#[derive(Debug, thiserror::Error)]
+pub enum Unmet {
+    /// What was observed instead, as the report shows it: "node-2 does not list orders".
+    #[error("{0}")]
+    Observed(String),
+    #[error(transparent)]
+    Connection(#[from] ClientError),
+    #[error(transparent)]
+    Bootstrap(#[from] BootstrapError),
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+impl Unmet {
+    pub fn observed(what: impl Display) -> Self {
+        Self::Observed(what.to_string())
+    }
+}
+
+impl From<&str> for Unmet {
+    fn from(observed: &str) -> Self {
+        Self::Observed(observed.to_owned())
+    }
+}
+
+/// Formats an [`Unmet::Observed`].
+macro_rules! unmet {
+    ($($argument:tt)*) => { $crate::scenarios::error::Unmet::Observed(format!($($argument)*)) };
+}
+pub(crate) use unmet;
+
 /// Polls `look` until it returns `Ok`. After `within`, returns [`ScenarioError::TimedOut`] with the
 /// last error of `look`.
 pub async fn until<T>(
     what: &str,
     within: Duration,
-    mut look: impl AsyncFnMut() -> Result<T, String>,
+    mut look: impl AsyncFnMut() -> Result<T, Unmet>,
 ) -> Result<T, ScenarioError> {
     let deadline = Instant::now() + within;
     loop {
@@ -60,7 +95,7 @@ pub async fn until<T>(
             Err(last) => last,
         };
         if Instant::now() > deadline {
-            let what = what.to_owned();
+            let (what, last) = (what.to_owned(), last.to_string());
             return Err(ScenarioError::TimedOut { what, within, last });
         }
         sleep(POLL_INTERVAL).await;
@@ -71,7 +106,7 @@ pub async fn until<T>(
 pub async fn until_now<T>(
     what: &str,
     within: Duration,
-    look: impl Fn() -> Result<T, String>,
+    look: impl Fn() -> Result<T, Unmet>,
 ) -> Result<T, ScenarioError> {
     until(what, within, async || look()).await
 }

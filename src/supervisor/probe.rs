@@ -16,9 +16,9 @@ use super::api::{
     ClusterStatus, ControlError, ControlErrorCode, NodePartitionStats, NodeState, Problem,
 };
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
-use crate::client::admin::{Admin, ClusterView};
+use crate::client::admin::{self, ClusterView};
 use crate::client::status::StatusConnection;
-use crate::client::{http, leaderless};
+use crate::client::{CallError, http, leaderless};
 use crate::model::{NodeId, NodePorts, NodeStatus};
 
 /// Timeout of one request of a probe.
@@ -43,7 +43,7 @@ pub async fn brokers(
         let view = metadata(ports.kafka, &[]).await;
         match view.map(|view| view.brokers.len()) {
             Ok(brokers) => (NodeEvent::Brokers(brokers), brokers >= required),
-            Err(reason) => (NodeEvent::ProbeFailed(reason), false),
+            Err(error) => (NodeEvent::ProbeFailed(error.to_string()), false),
         }
     })
     .await;
@@ -84,7 +84,7 @@ async fn repeat<F: Future<Output = (NodeEvent, bool)>>(
 }
 
 /// The Metadata response of the broker on `port` for these topics.
-pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, String> {
+pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, CallError> {
     metadata_within(port, topics, ANSWER_WITHIN).await
 }
 
@@ -93,11 +93,8 @@ pub async fn metadata_within(
     port: u16,
     topics: &[&str],
     within: Duration,
-) -> Result<ClusterView, String> {
-    let admin = Admin::connect(loopback(port), within).await;
-    let admin = admin.map_err(|error| error.to_string())?;
-    let view = admin.metadata(Some(topics)).await;
-    view.map_err(|error| error.to_string())
+) -> Result<ClusterView, CallError> {
+    admin::metadata(loopback(port), Some(topics), within).await
 }
 
 /// Adds the nodes' [`NodePartitionStats`], retries, losses and the partitions without a leader to the status. If a

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::parse_duration;
+use crate::model::{DurationError, parse_duration};
 
 /// Milliseconds with fractions, for JSON fields whose name ends in `_ms`.
 pub fn millis(duration: Duration) -> f64 {
@@ -10,14 +10,21 @@ pub fn millis(duration: Duration) -> f64 {
 }
 
 /// Parses how long a fault lasts. Zero is an error.
-pub fn lasting(text: &str) -> Result<Duration, String> {
-    let duration = parse_duration(text).map_err(|error| error.to_string())?;
+pub fn lasting(text: &str) -> Result<Duration, LastingError> {
+    let duration = parse_duration(text)?;
     if duration.is_zero() {
-        return Err(String::from("the duration must be longer than zero"));
+        return Err(LastingError::Zero);
     }
     Ok(duration)
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LastingError {
+    #[error(transparent)]
+    Syntax(#[from] DurationError),
+    #[error("the duration must be longer than zero")]
+    Zero,
+}
 #[cfg(test)]
 mod tests {
     use super::*;

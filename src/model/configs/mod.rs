@@ -197,7 +197,7 @@ impl ConfigKey {
     }
 
     /// Checks a value. The error says which values are allowed, and if there is only one, why.
-    pub fn check(&self, value: &str) -> Result<(), String> {
+    pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         if self.takes.accepts(value) {
             return Ok(());
         }
@@ -205,8 +205,11 @@ impl ConfigKey {
             AllowedValues::OneOf([_]) => format!(". {}", self.documentation),
             _ => String::new(),
         };
-        let expected = self.takes.in_words();
-        Err(format!("{}={value}: expected {expected}{why}", self.name))
+        Err(ConfigError::Value {
+            name: self.name,
+            value: value.to_owned(),
+            expected: format!("{}{why}", self.takes.in_words()),
+        })
     }
 }
 
@@ -224,23 +227,42 @@ pub fn broker_key(name: &str) -> Option<ConfigKey> {
     broker_keys().find(|key| key.name == name)
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigError {
+    #[error("unknown topic config {name:?}; known are {known}")]
+    Unknown { name: String, known: String },
+    #[error("{0} cannot be changed while the broker runs")]
+    NotDynamic(String),
+    #[error("{name}={value}: expected {expected}")]
+    Value {
+        name: &'static str,
+        value: String,
+        expected: String,
+    },
+    #[error(transparent)]
+    Setting(#[from] SettingError),
+}
+
 /// Checks a broker config that is changed while the broker runs.
-pub fn check_broker_config(name: &str, value: &str) -> Result<(), String> {
+pub fn check_broker_config(name: &str, value: &str) -> Result<(), ConfigError> {
     let key = broker_key(name).filter(|key| key.is_dynamic);
-    let key = key.ok_or_else(|| format!("{name} cannot be changed while the broker runs"))?;
+    let key = key.ok_or_else(|| ConfigError::NotDynamic(name.to_owned()))?;
     key.check(value)?;
     match Settings::default().set(name, value) {
-        Err(error @ SettingError::Value { .. }) => Err(error.to_string()),
+        Err(error @ SettingError::Value { .. }) => Err(error.into()),
         _ => Ok(()),
     }
 }
 
 /// Checks a topic config. The error is the message for `INVALID_CONFIG` and says what is allowed.
-pub fn check_topic_config(name: &str, value: &str) -> Result<(), String> {
+pub fn check_topic_config(name: &str, value: &str) -> Result<(), ConfigError> {
     let Some(key) = topic_key(name) else {
         let known: Vec<&str> = TOPIC.iter().map(|key| key.name).collect();
         let known = known.join(", ");
-        return Err(format!("unknown topic config {name:?}; known are {known}"));
+        return Err(ConfigError::Unknown {
+            name: name.to_owned(),
+            known,
+        });
     };
     key.check(value)
 }

@@ -64,17 +64,22 @@ fn every_setting_can_be_read_as_a_broker_config() {
 #[test]
 fn a_wrong_value_says_what_would_be_right() {
     assert_eq!(
-        check_topic_config("retention.ms", "soon").unwrap_err(),
+        check_topic_config("retention.ms", "soon")
+            .unwrap_err()
+            .to_string(),
         "retention.ms=soon: expected a number, at least -1"
     );
     assert_eq!(
-        check_topic_config("remote.storage.enable", "true").unwrap_err(),
+        check_topic_config("remote.storage.enable", "true")
+            .unwrap_err()
+            .to_string(),
         "remote.storage.enable=true: expected false (the only supported value). Tiered storage is \
          not supported."
     );
     assert!(
         check_topic_config("retention.sm", "1")
             .unwrap_err()
+            .to_string()
             .starts_with("unknown topic config \"retention.sm\"; known are cleanup.policy,")
     );
     assert_eq!(

@@ -11,16 +11,16 @@ use futures::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestKind, ResponseKind};
 
 use super::append_order::AppendOrder;
-use super::connection::{FrameHandler, Pipelining, Reply};
-use super::handlers::produce::PendingProduce;
+use super::connection::{CloseReason, FrameHandler, Pipelining, Reply};
+use super::handlers::produce::{self, PendingProduce};
 use super::handlers::{
     HandlerContext, alter_configs, alter_partition_reassignments, api_versions, create_partitions,
     create_topics, delete_records, delete_topics, describe_client_quotas, describe_cluster,
     describe_configs, describe_log_dirs, describe_producers, describe_quorum,
     describe_topic_partitions, describe_user_scram_credentials, elect_leaders, fetch,
     find_coordinator, incremental_alter_configs, init_producer_id, list_config_resources,
-    list_offsets, list_partition_reassignments, metadata, offset_for_leader_epoch, produce,
-    telemetry, transactional_offsets, write_txn_markers,
+    list_offsets, list_partition_reassignments, metadata, offset_for_leader_epoch, telemetry,
+    transactional_offsets, write_txn_markers,
 };
 use super::limits::MemoryPermit;
 use super::response_queue::EncodedResponse;
@@ -67,7 +67,7 @@ impl FrameHandler for Dispatcher {
         client: SocketAddr,
         frame: Bytes,
         order: &mut AppendOrder,
-    ) -> Result<BoxFuture<'static, Reply>, String> {
+    ) -> Result<BoxFuture<'static, Reply>, CloseReason> {
         let task = RequestTask {
             context: Arc::clone(&self.context),
             groups: self.groups.clone(),
@@ -80,7 +80,7 @@ impl FrameHandler for Dispatcher {
             Err(FrameError::UnsupportedVersion(head)) if is_api_versions(head) => {
                 Ok(async move { task.too_new(head) }.boxed())
             }
-            Err(error) => Err(describe(&error)),
+            Err(error) => Err(CloseReason::Rejected(describe(&error))),
         }
     }
 }

@@ -14,10 +14,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::placement::{ReplicaPlacer, extra_voter};
+use super::requests::{Propose, ReadIndex};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster, NewTopic};
 use crate::model::{GroupId, MetadataOutcome, NodeId, TopicId, defaults};
-use crate::node::link::{Channel, LinkError, PeerMethod};
+use crate::node::link::{LinkError, PeerCall, PeerError};
 use crate::node::metadata::{
     Command, MetadataImage, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss, TopicImage,
 };
@@ -157,21 +158,16 @@ impl Cluster {
                 .await;
             return index.map_err(|_| ResponseError::NotController);
         }
-        self.ask_read_index(leader, PeerMethod::ReadIndex).await
+        self.ask_read_index(leader, &ReadIndex).await
     }
 
     pub(super) async fn ask_read_index(
         &self,
         node: NodeId,
-        method: PeerMethod,
+        call: &impl PeerCall<Response = u64>,
     ) -> Result<u64, ResponseError> {
-        let response = self.call(node, method, Bytes::new(), PROPOSE_TIMEOUT).await;
-        let index = response
-            .ok()
-            .and_then(|bytes| bytes.as_ref().try_into().ok());
-        index
-            .map(u64::from_be_bytes)
-            .ok_or(ResponseError::RequestTimedOut)
+        let index = self.links.ask(node, call, PROPOSE_TIMEOUT).await;
+        index.map_err(|_| ResponseError::RequestTimedOut)
     }
 
     /// Sends a command to the metadata leader, which proposes it. Retries only if the command was
@@ -181,13 +177,11 @@ impl Cluster {
         command: &Command,
         deadline: Instant,
     ) -> Result<MetadataOutcome, ResponseError> {
-        let payload: Bytes = serde_json::to_vec(command)
-            .expect("a command is plain data")
-            .into();
+        let call = Propose(serde_json::to_string(command).expect("a command is plain data"));
         let mut leaders = self.watch_leaders();
         loop {
             leaders.mark_unchanged();
-            match self.propose_once(&payload, deadline).await {
+            match self.propose_once(&call, deadline).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(ProposeFailure::Unknown) => return Err(ResponseError::RequestTimedOut),
                 Err(ProposeFailure::NotStored) => {
@@ -205,21 +199,23 @@ impl Cluster {
 
     async fn propose_once(
         &self,
-        payload: &Bytes,
+        call: &Propose,
         deadline: Instant,
     ) -> Result<MetadataOutcome, ProposeFailure> {
         let leader = self.controller().ok_or(ProposeFailure::NotStored)?;
         if leader == self.spec.node {
             // A client may set a timeout of 0, and still expects the change.
             let deadline = deadline.max(Instant::now() + defaults::TICK_EVERY);
-            let proposed = tokio::time::timeout_at(deadline, self.propose_here(payload.clone()));
+            let proposed =
+                tokio::time::timeout_at(deadline, self.propose_here(call.0.clone().into()));
             return proposed.await.unwrap_or(Err(ProposeFailure::Unknown));
         }
         let timeout = deadline.saturating_duration_since(Instant::now());
-        let response = self.call(leader, PeerMethod::Propose, payload.clone(), timeout);
-        match response.await {
-            Ok(result) => serde_json::from_slice(&result).unwrap_or(Err(ProposeFailure::Unknown)),
-            Err(LinkError::Down(_)) => Err(ProposeFailure::NotStored),
+        match self.links.ask(leader, call, timeout).await {
+            Ok(result) => result,
+            Err(LinkError::Down(_) | LinkError::Refused(_, PeerError::Starting)) => {
+                Err(ProposeFailure::NotStored)
+            }
             Err(_) => Err(ProposeFailure::Unknown),
         }
     }
@@ -239,21 +235,6 @@ impl Cluster {
             Err(WriteError::NotLeader) => Err(ProposeFailure::NotStored),
             Ok(_) | Err(WriteError::Lost) => Err(ProposeFailure::Unknown),
         }
-    }
-
-    /// Sends a request to another node on the control channel.
-    pub async fn call(
-        &self,
-        to: NodeId,
-        method: PeerMethod,
-        payload: Bytes,
-        timeout: Duration,
-    ) -> Result<Bytes, LinkError> {
-        let (channel, group) = (Channel::Control, GroupId::METADATA);
-        let call = self
-            .links
-            .call(to, channel, method, group, payload, timeout);
-        call.await
     }
 
     /// Completes a new topic: chooses its id, its replicas, and the node that initialises each

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 
 use super::Cluster;
-use crate::model::NodeId;
-use crate::node::link::PeerMethod;
+use crate::model::{GroupId, NodeId};
+use crate::node::link::{Channel, LinkError, PeerMethod};
 
 /// The sender has its own timeout; this one ends the wait if the sender has gone.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,15 +31,28 @@ impl Cluster {
                 payload.into(),
             )
         };
-        self.while_reaching(next, self.call(next, method, payload, timeout))
+        self.while_reaching(next, self.send_frame(next, method, payload, timeout))
             .await
     }
 
     /// Passes on a request of [`Self::call_broker`].
     pub(super) async fn forward_to_broker(&self, mut payload: Bytes) -> Option<Bytes> {
         let node = NodeId(payload.try_get_u64().ok()?);
-        let response = self.call(node, PeerMethod::Broker, payload, FORWARD_TIMEOUT);
+        let response = self.send_frame(node, PeerMethod::Broker, payload, FORWARD_TIMEOUT);
         self.while_reaching(node, response).await
+    }
+
+    async fn send_frame(
+        &self,
+        to: NodeId,
+        method: PeerMethod,
+        frame: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, LinkError> {
+        let (channel, group) = (Channel::Control, GroupId::METADATA);
+        self.links
+            .call(to, channel, method, group, frame, timeout)
+            .await
     }
 
     /// A peer that reaches both this node and `target`.

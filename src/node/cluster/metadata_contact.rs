@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout_at;
 
 use super::Cluster;
+use super::requests::ForwardReadIndex;
 use super::space::hand_over_partitions;
 use super::topic_update::TopicUpdate;
 use crate::model::{GroupId, NodeId, defaults};
 use crate::node::leadership::{move_partition, next_candidate};
-use crate::node::link::{PeerMethod, PeerTable};
+use crate::node::link::PeerTable;
 use crate::node::metadata::{DeletedTopic, PartitionImage, TopicImage};
 use crate::node::raft::ReplicaNodes;
 
@@ -104,14 +104,9 @@ impl Cluster {
             index: deleted.index,
             partitions: 0..0,
         };
-        let payload = Bytes::from(serde_json::to_vec(&update).expect("an update is plain data"));
+
         let ask = async |node| {
-            let answer = self.call(
-                node,
-                PeerMethod::Await,
-                payload.clone(),
-                defaults::FENCED_WITHIN,
-            );
+            let answer = self.links.ask(node, &update, defaults::FENCED_WITHIN);
             answer.await.is_ok().then_some(node)
         };
         let nodes = self.spec.node_ids().into_iter();
@@ -161,7 +156,7 @@ impl Cluster {
             return false;
         };
         let barrier = async {
-            let index = self.ask_read_index(peer, PeerMethod::ForwardReadIndex);
+            let index = self.ask_read_index(peer, &ForwardReadIndex);
             self.wait_until_applied(index.await?).await
         };
         self.while_reaching(peer, barrier).await.is_some()

@@ -9,15 +9,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
 
+use super::requests::ElectPreferred;
 use super::space::can_lead;
 use super::{ApiError, Cluster};
 use crate::model::{BootId, GroupId, NodeId};
 use crate::node::leadership::{LeaderInfo, Leaders, move_partition, next_candidate};
-use crate::node::link::{LinkError, PeerMethod, PeerTable};
+use crate::node::link::{LinkError, PeerTable};
 use crate::node::raft::RaftGroup;
 
 /// A node has to run for this long before it gets its partitions back, so that a node that fails
@@ -146,22 +147,28 @@ impl Cluster {
         let refused = |why| ApiError::new(ResponseError::PreferredLeaderNotAvailable, why);
         let leader = self.leadership(group).leader;
         let leader = leader.ok_or_else(|| refused("the partition has no leader".to_owned()))?;
-        if leader == self.spec.node {
-            return self.hand_to_preferred(group).await.map_err(refused);
-        }
-        let payload = Bytes::copy_from_slice(&group.to_bytes());
-        match self.call(leader, PeerMethod::Elect, payload, timeout).await {
-            Err(LinkError::Refused(_, why)) => Err(refused(why)),
-            // Without a response the leader may have handed over all the same.
-            _ => Ok(()),
-        }
+        let handed = if leader == self.spec.node {
+            self.hand_to_preferred(group).await
+        } else {
+            match self
+                .links
+                .ask(leader, &ElectPreferred(group), timeout)
+                .await
+            {
+                Ok(handed) => handed,
+                Err(LinkError::Refused(_, why)) => return Err(refused(why.to_string())),
+                // Without a response the leader may have handed over all the same.
+                Err(_) => Ok(()),
+            }
+        };
+        handed.map_err(|why| refused(why.to_string()))
     }
 
     /// Transfers a partition that this node leads to its preferred leader. The error says why that
     /// node cannot lead now.
-    pub async fn hand_to_preferred(&self, id: GroupId) -> Result<(), String> {
+    pub async fn hand_to_preferred(&self, id: GroupId) -> Result<(), HandoverError> {
         let group = self.groups.get(id).filter(|group| group.status().leads);
-        let group = group.ok_or("the partition has another leader now")?;
+        let group = group.ok_or(HandoverError::NotLeader)?;
         let preferred = group.replicas()[0];
         if preferred == group.me() {
             return Ok(());
@@ -172,10 +179,10 @@ impl Cluster {
         if !self.can_take_over(&group, preferred, &peers)
             || next_candidate(&group, &peers, &others).is_none()
         {
-            return Err(format!("{preferred} is down or lacks the newest records"));
+            return Err(HandoverError::Behind(preferred));
         }
         if !can_lead(self, preferred).await {
-            return Err(format!("the disk of {preferred} is nearly full"));
+            return Err(HandoverError::Declined(preferred));
         }
         // The transfer is a task, so that it also ends if the request is cancelled. Until it has ended,
         // the partition rejects records.
@@ -186,7 +193,7 @@ impl Cluster {
         });
         match outcome.await {
             Ok(true) => Ok(()),
-            _ => Err(format!("{preferred} did not take over")),
+            _ => Err(HandoverError::NotElected(preferred)),
         }
     }
 
@@ -199,4 +206,17 @@ impl Cluster {
         let is_connected = peer.is_some_and(|peer| reached.all(|one| peer.reaches.contains(&one)));
         node != me && is_connected && self.leadership(group.id()).isr.contains(&node)
     }
+}
+
+/// Why the preferred leader of a partition cannot take over now.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+pub enum HandoverError {
+    #[error("the partition has another leader now")]
+    NotLeader,
+    #[error("{0} is down or lacks the newest records")]
+    Behind(NodeId),
+    #[error("{0} is recovering, or its disk is nearly full")]
+    Declined(NodeId),
+    #[error("{0} did not take over")]
+    NotElected(NodeId),
 }

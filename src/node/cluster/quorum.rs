@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
+use super::requests::DescribeQuorum;
 use crate::model::{GroupId, NodeId};
-use crate::node::link::PeerMethod;
 use crate::node::now_ms;
 
 /// Timeout of a request to the metadata leader.
@@ -43,9 +42,8 @@ impl Cluster {
         if leader == self.spec.node {
             return self.led_quorum().ok_or(no_leader);
         }
-        let response = self.call(leader, PeerMethod::Quorum, Bytes::new(), TIMEOUT);
-        let state = response.await.map_err(|_| no_leader)?;
-        rmp_serde::from_slice(&state).map_err(|_| no_leader)
+        let state = self.links.ask(leader, &DescribeQuorum, TIMEOUT).await;
+        state.map_err(|_| no_leader)
     }
 
     /// Returns `None` if this node does not lead the metadata group.

@@ -1,15 +1,18 @@
-//! Handles requests of peers: to propose metadata changes, wait for them, report on replicas and
-//! voters, and check the disk space.
+//! The requests between nodes that concern the whole cluster, and their handlers.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::Cluster;
 use super::changes::ProposeFailure;
+use super::preferred_leaders::HandoverError;
+use super::quorum::QuorumState;
+use super::recovery::NodeReplicas;
 use super::topic_update::TopicUpdate;
-use crate::model::{GroupId, NodeId};
-use crate::node::link::PeerMethod;
+use crate::model::{GroupId, MetadataOutcome, NodeId};
+use crate::node::link::{PeerCall, PeerError, PeerMethod, decode, encode};
 use crate::node::raft::RecoveryState;
 use crate::node::storage::SpaceLevel;
 
@@ -17,77 +20,148 @@ use crate::node::storage::SpaceLevel;
 /// this one ends the wait if the peer has gone.
 const AWAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Handles a request of a peer. `cluster` is `None` while this node is starting.
+/// Proposes a metadata command, given as the JSON that the log stores.
+#[derive(Serialize, Deserialize)]
+pub struct Propose(pub String);
+
+impl PeerCall for Propose {
+    const METHOD: PeerMethod = PeerMethod::Propose;
+    type Response = Result<MetadataOutcome, ProposeFailure>;
+}
+
+/// Asks the metadata leader for its confirmed commit index. `raft::handle_request` answers.
+#[derive(Serialize, Deserialize)]
+pub struct ReadIndex;
+
+impl PeerCall for ReadIndex {
+    const METHOD: PeerMethod = PeerMethod::ReadIndex;
+    type Response = u64;
+}
+
+/// Asks a peer to send [`ReadIndex`] for this node.
+#[derive(Serialize, Deserialize)]
+pub struct ForwardReadIndex;
+
+impl PeerCall for ForwardReadIndex {
+    const METHOD: PeerMethod = PeerMethod::ForwardReadIndex;
+    type Response = u64;
+}
+
+/// Asks for the state of these groups, whose replicas on the sender may have lost entries.
+#[derive(Serialize, Deserialize)]
+pub struct ReportReplicas(pub Vec<GroupId>);
+
+impl PeerCall for ReportReplicas {
+    const METHOD: PeerMethod = PeerMethod::Repair;
+    type Response = NodeReplicas;
+}
+
+/// Asks whether a peer can take over partitions.
+#[derive(Serialize, Deserialize)]
+pub struct CanLead;
+
+impl PeerCall for CanLead {
+    const METHOD: PeerMethod = PeerMethod::CanLead;
+    type Response = bool;
+}
+
+/// Asks the metadata leader for the log ends of all voters.
+#[derive(Serialize, Deserialize)]
+pub struct DescribeQuorum;
+
+impl PeerCall for DescribeQuorum {
+    const METHOD: PeerMethod = PeerMethod::Quorum;
+    type Response = QuorumState;
+}
+
+/// Asks the leader of a partition to hand it to the preferred leader.
+#[derive(Serialize, Deserialize)]
+pub struct ElectPreferred(pub GroupId);
+
+impl PeerCall for ElectPreferred {
+    const METHOD: PeerMethod = PeerMethod::Elect;
+    type Response = Result<(), HandoverError>;
+}
+
+/// The peer responds when it knows the update.
+impl PeerCall for TopicUpdate {
+    const METHOD: PeerMethod = PeerMethod::Await;
+    type Response = ();
+}
+
+/// Handles a request of a peer. Fails with [`PeerError::Starting`] while `cluster` is `None`.
 pub async fn handle_request(
     cluster: Option<Cluster>,
     from: NodeId,
     method: PeerMethod,
     payload: Bytes,
-) -> Result<Bytes, String> {
-    if method == PeerMethod::Propose {
-        let result = match cluster {
-            Some(cluster) => cluster.propose_here(payload).await,
-            None => Err(ProposeFailure::NotStored),
-        };
-        let result = serde_json::to_vec(&result).expect("it is plain data");
-        return Ok(result.into());
-    }
-    let cluster = cluster.ok_or("this node is still starting")?;
-    match method {
-        PeerMethod::Await => wait_for_update(&cluster, &payload).await,
-        PeerMethod::Repair => cluster.answer_recovery(from, &payload).await,
-        PeerMethod::CanLead => can_lead(&cluster),
-        PeerMethod::ForwardReadIndex => forward_read_index(&cluster).await,
-        PeerMethod::ForwardBroker => {
-            let response = cluster.forward_to_broker(payload).await;
-            response.ok_or_else(|| "this node gets no response from that broker".to_owned())
+) -> Result<Bytes, PeerError> {
+    let cluster = cluster.ok_or(PeerError::Starting)?;
+    Ok(match method {
+        PeerMethod::Propose => {
+            let Propose(command) = decode(&payload)?;
+            response::<Propose>(&cluster.propose_here(command.into()).await)
         }
-        PeerMethod::Quorum => describe_quorum(&cluster),
-        PeerMethod::Elect => hand_over(&cluster, &payload).await,
-        _ => Err("not a request to the node".to_owned()),
-    }
+        PeerMethod::Await => {
+            let is_known = cluster
+                .update_known(&decode(&payload)?, AWAIT_TIMEOUT)
+                .await;
+            if !is_known {
+                return Err(PeerError::OldMetadata);
+            }
+            response::<TopicUpdate>(&())
+        }
+        PeerMethod::Repair => {
+            let ReportReplicas(groups) = decode(&payload)?;
+            response::<ReportReplicas>(&cluster.answer_recovery(from, groups).await)
+        }
+        PeerMethod::CanLead => response::<CanLead>(&can_lead(&cluster)),
+        PeerMethod::ForwardReadIndex => {
+            let index = cluster.forward_read_index().await;
+            response::<ForwardReadIndex>(&index.ok_or(PeerError::NotForwarded)?)
+        }
+        PeerMethod::ForwardBroker => {
+            let frame = cluster.forward_to_broker(payload).await;
+            frame.ok_or(PeerError::NotForwarded)?
+        }
+        PeerMethod::Quorum => {
+            let quorum = cluster.led_quorum();
+            response::<DescribeQuorum>(&quorum.ok_or(PeerError::NotLeader(GroupId::METADATA))?)
+        }
+        PeerMethod::Elect => {
+            let ElectPreferred(group) = decode(&payload)?;
+            response::<ElectPreferred>(&cluster.hand_to_preferred(group).await)
+        }
+        _ => return Err(PeerError::malformed("not a request to the node")),
+    })
 }
 
-/// Returns an error if this node cannot take over partitions. A leader does not always know that a
-/// follower has lost its disk and recovers.
-fn can_lead(cluster: &Cluster) -> Result<Bytes, String> {
-    if !cluster.is_metadata_current() {
-        return Err("the metadata may be out of date".to_owned());
-    }
-    if cluster.storage.space() != SpaceLevel::Enough {
-        return Err("the disk is nearly full".to_owned());
-    }
+/// Lets the compiler check that a handler encodes the type that the caller decodes.
+fn response<C: PeerCall>(response: &C::Response) -> Bytes {
+    encode(response)
+}
+
+/// A leader has to ask, because it does not always know that a follower has lost its disk and recovers.
+fn can_lead(cluster: &Cluster) -> bool {
     let groups = cluster.groups.all();
-    let mut states = groups.iter().map(|group| group.recovery());
-    if states.any(|state| state != RecoveryState::Complete) {
-        return Err("a replica on this node recovers".to_owned());
+    let is_complete = groups
+        .iter()
+        .all(|group| group.recovery() == RecoveryState::Complete);
+    is_complete && cluster.is_metadata_current() && cluster.storage.space() == SpaceLevel::Enough
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The outcome is internally tagged, which not every binary encoding supports.
+    #[test]
+    fn the_outcome_of_a_proposal_survives_encoding() {
+        for outcome in [
+            MetadataOutcome::Done,
+            MetadataOutcome::TooManyPartitions { have: 2, max: 3 },
+        ] {
+            assert_eq!(decode(&encode(&outcome)), Ok(outcome));
+        }
     }
-    Ok(Bytes::new())
-}
-
-async fn forward_read_index(cluster: &Cluster) -> Result<Bytes, String> {
-    let index = cluster.forward_read_index().await;
-    let index = index.ok_or("this node gets no read index from the metadata leader")?;
-    Ok(Bytes::copy_from_slice(&index.to_be_bytes()))
-}
-
-fn describe_quorum(cluster: &Cluster) -> Result<Bytes, String> {
-    let quorum = cluster.led_quorum();
-    let quorum = quorum.ok_or("this node does not lead the metadata group")?;
-    let quorum = rmp_serde::to_vec(&quorum).map_err(|error| error.to_string())?;
-    Ok(quorum.into())
-}
-
-async fn hand_over(cluster: &Cluster, payload: &Bytes) -> Result<Bytes, String> {
-    let group = GroupId::from_bytes(payload).ok_or("not a group id")?;
-    cluster.hand_to_preferred(group).await?;
-    Ok(Bytes::new())
-}
-
-async fn wait_for_update(cluster: &Cluster, payload: &Bytes) -> Result<Bytes, String> {
-    let update: TopicUpdate = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
-    if cluster.update_known(&update, AWAIT_TIMEOUT).await {
-        return Ok(Bytes::new());
-    }
-    Err("the change of the topic is not known yet".to_owned())
 }

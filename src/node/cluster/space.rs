@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 
 use super::Cluster;
+use super::requests::CanLead;
 use crate::model::NodeId;
 use crate::node::leadership::move_partitions;
-use crate::node::link::PeerMethod;
 use crate::node::storage::SpaceLevel;
 
 /// If a peer does not respond within this time, it gets no partitions.
@@ -57,6 +56,5 @@ pub(super) async fn hand_over_partitions(cluster: &Cluster) {
 
 /// Whether a peer responds and can take over partitions.
 pub async fn can_lead(cluster: &Cluster, peer: NodeId) -> bool {
-    let response = cluster.call(peer, PeerMethod::CanLead, Bytes::new(), ASK_TIMEOUT);
-    response.await.is_ok()
+    cluster.links.ask(peer, &CanLead, ASK_TIMEOUT).await == Ok(true)
 }

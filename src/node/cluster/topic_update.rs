@@ -4,7 +4,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
@@ -12,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{ApiError, Cluster};
 use crate::model::{GroupId, NodeId, TopicId};
-use crate::node::link::{LinkError, PeerMethod};
+use crate::node::link::LinkError;
 
 /// A committed change of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,8 +47,7 @@ impl Cluster {
     /// so that the client does not wait for it. The check uses pings, because a paused node keeps
     /// its connections open.
     async fn update_known_by(&self, peer: NodeId, update: &TopicUpdate, timeout: Duration) -> bool {
-        let payload = serde_json::to_vec(update).expect("an update is plain data");
-        let call = self.call(peer, PeerMethod::Await, Bytes::from(payload), timeout);
+        let call = self.links.ask(peer, update, timeout);
         let (me, mut peers) = (self.spec.node, self.context.peers.clone());
         tokio::select! {
             result = call => !matches!(result, Err(LinkError::Timeout(_) | LinkError::Refused(..))),

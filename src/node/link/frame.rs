@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::PeerMethod;
 use super::generated::{Frame, Kind};
+use super::{PeerError, PeerMethod};
 use crate::model::{GroupId, TopicId};
 
 /// The largest message that a node decodes.
@@ -47,8 +47,8 @@ pub fn reply(call: u64, payload: Bytes) -> Frame {
     bare(Kind::Reply, call, payload)
 }
 
-pub fn failure(call: u64, error: String) -> Frame {
-    bare(Kind::Failure, call, Bytes::from(error))
+pub fn failure(call: u64, error: &PeerError) -> Frame {
+    bare(Kind::Failure, call, super::encode(error))
 }
 
 fn bare(kind: Kind, call: u64, payload: Bytes) -> Frame {

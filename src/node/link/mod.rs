@@ -7,6 +7,7 @@
 //! address. This module has no knowledge of Raft.
 
 mod acceptor;
+mod call;
 mod detector;
 mod dialler;
 mod frame;
@@ -33,6 +34,7 @@ use crate::model::{BootId, GroupId, NodeId, NodeSpec};
 use crate::ports::{self, Family};
 
 pub use self::generated::{Channel, PeerMethod};
+pub use call::{PeerCall, PeerError, decode, encode};
 pub use detector::{PeerState, PeerTable};
 
 /// The code that tonic generates from `proto/peer.proto`.
@@ -62,7 +64,7 @@ pub enum LinkError {
     Broken(NodeId),
     /// The peer returned this error, or the payload is too large to send.
     #[error("{0} returned an error: {1}")]
-    Refused(NodeId, String),
+    Refused(NodeId, PeerError),
 }
 
 /// Handles the messages that this node receives from its peers.
@@ -79,7 +81,7 @@ pub trait PeerHandler: Send + Sync + 'static {
         method: PeerMethod,
         group: GroupId,
         payload: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>>;
+    ) -> BoxFuture<'static, Result<Bytes, PeerError>>;
 
     /// Handles a one-way message. Called in arrival order; must not block.
     fn one_way(&self, from: NodeId, method: PeerMethod, group: GroupId, payload: Bytes);

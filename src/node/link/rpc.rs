@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::generated::{Batch, Frame, Kind};
 use super::send_queue::SendQueue;
-use super::{LinkError, PeerMethod, frame};
+use super::{LinkError, PeerError, PeerMethod, frame};
 use crate::model::{GroupId, NodeId};
 
 type Response = Result<Bytes, LinkError>;
@@ -79,7 +79,7 @@ impl RpcStream {
             let response = match frame.kind() {
                 Kind::Reply => Ok(frame.payload),
                 Kind::Failure => {
-                    let error = String::from_utf8_lossy(&frame.payload).into_owned();
+                    let error = super::decode(&frame.payload).unwrap_or_else(|malformed| malformed);
                     Err(LinkError::Refused(self.to, error))
                 }
                 _ => return Err("unexpected kind of frame in a response stream"),
@@ -122,8 +122,7 @@ impl RpcStream {
     fn push(&self, frame: Frame) -> Result<(), LinkError> {
         let size = frame.payload.len();
         if size > frame::MAX_PAYLOAD_BYTES {
-            let error = format!("a payload of {size} bytes is too large to send");
-            return Err(LinkError::Refused(self.to, error));
+            return Err(LinkError::Refused(self.to, PeerError::TooLarge(size)));
         }
         let sent = self.queue.push(frame);
         sent.map_err(|_| LinkError::Down(self.to))
@@ -168,11 +167,11 @@ mod tests {
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
         let requests = sent.next().now_or_never().unwrap().unwrap().frames;
-        let failure = frame::failure(requests[1].call, "no".to_owned());
+        let failure = frame::failure(requests[1].call, &PeerError::Busy);
         let reply = frame::reply(requests[0].call, Bytes::from_static(b"yes"));
         stream.deliver(responses(vec![failure, reply])).unwrap();
         assert_eq!(first.now_or_never(), Some(Ok(Bytes::from_static(b"yes"))));
-        let refused = LinkError::Refused(TO, "no".to_owned());
+        let refused = LinkError::Refused(TO, PeerError::Busy);
         assert_eq!(second.now_or_never(), Some(Err(refused)));
     }
 

@@ -17,7 +17,7 @@ use tonic::Streaming;
 use super::generated::{Batch, Frame, Kind};
 use super::hello::PeerHello;
 use super::send_queue::SendQueue;
-use super::{PeerHandler, dialler, frame, tuning};
+use super::{PeerError, PeerHandler, dialler, frame, tuning};
 
 pub struct Session {
     handler: Arc<dyn PeerHandler>,
@@ -31,7 +31,7 @@ pub struct Session {
 struct FinishedRequest {
     call: u64,
     bytes: usize,
-    result: Result<Bytes, String>,
+    result: Result<Bytes, PeerError>,
 }
 
 impl Session {
@@ -92,10 +92,7 @@ impl Session {
         if self.running.len() >= tuning::MAX_IN_FLIGHT
             || self.running_bytes + bytes > tuning::MAX_IN_FLIGHT_BYTES
         {
-            return self.send(frame::failure(
-                call,
-                "too many requests in flight".to_owned(),
-            ));
+            return self.send(frame::failure(call, &PeerError::Busy));
         }
         let from = self.peer.node;
         let response = self.handler.request(from, method, group, frame.payload);
@@ -114,8 +111,8 @@ impl Session {
         let call = handled.call;
         self.send(match handled.result {
             Ok(payload) if payload.len() <= frame::MAX_PAYLOAD_BYTES => frame::reply(call, payload),
-            Ok(_) => frame::failure(call, "the response is too large to send".to_owned()),
-            Err(error) => frame::failure(call, error),
+            Ok(payload) => frame::failure(call, &PeerError::TooLarge(payload.len())),
+            Err(error) => frame::failure(call, &error),
         })
     }
 

@@ -40,8 +40,8 @@ impl PeerHandler for NoPeers {
         _method: PeerMethod,
         _group: GroupId,
         _payload: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
-        async { Err("no peers".to_owned()) }.boxed()
+    ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
+        async { Err(PeerError::Starting) }.boxed()
     }
 
     fn one_way(&self, _from: NodeId, _method: PeerMethod, _group: GroupId, _payload: Bytes) {}

@@ -1,6 +1,5 @@
 //! Handles the Raft messages that peers send to this node's groups.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use super::group::{CallGuard, RaftGroup, RecoveryState};
 use super::groups::RaftGroups;
 use super::types::{self, Entry, EntryData, Snapshot, TypeConfig, Vote};
 use crate::model::GroupId;
-use crate::node::link::PeerMethod;
+use crate::node::link::{PeerError, PeerMethod};
 use crate::node::storage::{CompactionPlan, SpaceLevel, decode_clock, decode_log_start};
 
 /// How long a request waits for a group that this node is about to start.
@@ -24,33 +23,27 @@ pub async fn handle_request(
     method: PeerMethod,
     id: GroupId,
     mut payload: Bytes,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, PeerError> {
     let to = match method {
         PeerMethod::Compacted | PeerMethod::ReadIndex => None,
-        _ => Some(codec::take_member(&mut payload).map_err(|error| error.to_string())?),
+        _ => Some(codec::take_member(&mut payload)?),
     };
     let group = groups.wait(id, to, GROUP_WAIT).await;
-    let group =
-        group.ok_or_else(|| format!("this node does not have the requested replica of {id}"))?;
+    let group = group.ok_or(PeerError::NoReplica(id))?;
     if method == PeerMethod::Snapshot {
-        let response = install_snapshot(&group, payload).await;
-        return response.map_err(|error| error.to_string());
+        return install_snapshot(&group, payload).await;
     }
     let guard = group.begin_call().await;
-    let guard = guard.ok_or_else(|| format!("the replica of {id} is shutting down"))?;
-    let response = handle(&group, &guard, method, payload).await;
-    response.map_err(|error| error.to_string())
+    let guard = guard.ok_or(PeerError::NoReplica(id))?;
+    handle(&group, &guard, method, payload).await
 }
 
-async fn install_snapshot(
-    group: &Arc<RaftGroup>,
-    payload: Bytes,
-) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
+async fn install_snapshot(group: &Arc<RaftGroup>, payload: Bytes) -> Result<Bytes, PeerError> {
     let (vote, meta, snapshot) = codec::decode_snapshot(payload)?;
     check_takes_part(group)?;
     let snapshot = Snapshot { meta, snapshot };
-    let response = group.install_in_task(vote, snapshot).await?;
-    Ok(codec::encode(&response))
+    let response = group.install_in_task(vote, snapshot).await;
+    Ok(codec::encode(&response.map_err(PeerError::failed)?))
 }
 
 async fn handle(
@@ -58,7 +51,7 @@ async fn handle(
     guard: &CallGuard<'_>,
     method: PeerMethod,
     payload: Bytes,
-) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
+) -> Result<Bytes, PeerError> {
     let raft = group.raft();
     match method {
         PeerMethod::Append => {
@@ -66,14 +59,15 @@ async fn handle(
             check_space(group, &request)?;
             group.log().wait_for_capacity().await;
             check_takes_part(group)?;
-            Ok(codec::encode(&raft.append_entries(request).await?))
+            let response = raft.append_entries(request).await;
+            Ok(codec::encode(&response.map_err(PeerError::failed)?))
         }
         PeerMethod::PreVote => Ok(group.handle_pre_vote(payload)?),
         PeerMethod::Vote => {
             let request: VoteRequest<TypeConfig> = codec::decode(payload)?;
             let last = request.last_log_id.as_ref().map(types::position);
             let response = if group.may_vote_for(request.vote.leader_id.term, last) {
-                group.vote(request).await?
+                group.vote(request).await.map_err(PeerError::failed)?
             } else {
                 vote_denied(group, &request.vote)
             };
@@ -82,17 +76,20 @@ async fn handle(
         PeerMethod::Transfer => {
             let request = codec::decode(payload)?;
             if group.recovery() != RecoveryState::Complete {
-                return Err("the log on this node is not complete".into());
+                return Err(PeerError::Recovering(group.id()));
             }
-            raft.handle_transfer_leader(request).await??;
+            let handled = raft.handle_transfer_leader(request).await;
+            handled
+                .map_err(PeerError::failed)?
+                .map_err(PeerError::failed)?;
             Ok(codec::encode(&()))
         }
         PeerMethod::Compacted => Ok(group.handle_compacted_request(payload).await?),
         PeerMethod::ReadIndex => {
-            let index = group.read_index_for(guard).await?;
-            Ok(Bytes::copy_from_slice(&index.to_be_bytes()))
+            let index = group.read_index_for(guard).await;
+            Ok(codec::encode(&index.map_err(PeerError::failed)?))
         }
-        _ => Err("not a request to a group".into()),
+        _ => Err(PeerError::malformed("not a request to a group")),
     }
 }
 
@@ -101,7 +98,7 @@ async fn handle(
 fn check_space(
     group: &RaftGroup,
     request: &AppendEntriesRequest<TypeConfig>,
-) -> Result<(), String> {
+) -> Result<(), PeerError> {
     let is_record = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(EntryData { bytes }) => {
             decode_log_start(bytes).or(decode_clock(bytes)).is_none()
@@ -111,22 +108,16 @@ fn check_space(
     };
     let full = group.log().space() == SpaceLevel::Reserve && !group.id().is_metadata();
     if full && request.entries.iter().any(is_record) {
-        return Err(format!(
-            "the disk is full; it accepts no records of {}",
-            group.id()
-        ));
+        return Err(PeerError::DiskFull(group.id()));
     }
     Ok(())
 }
 
 /// Returns an error while the replica may not acknowledge entries.
-fn check_takes_part(group: &RaftGroup) -> Result<(), String> {
+fn check_takes_part(group: &RaftGroup) -> Result<(), PeerError> {
     match group.recovery() {
         RecoveryState::Complete | RecoveryState::CatchesUp { .. } => Ok(()),
-        RecoveryState::Empty | RecoveryState::Damaged => Err(format!(
-            "the replica of {} on this node may have lost entries; it waits for the other voters",
-            group.id()
-        )),
+        RecoveryState::Empty | RecoveryState::Damaged => Err(PeerError::Recovering(group.id())),
     }
 }
 

@@ -5,9 +5,11 @@
 //! patched yet. Any other epoch was set by a leader. If that epoch or the base offset differs from
 //! the value expected here, this replica's log differs from the leader's.
 
+use std::io;
+
 use bytes::{Bytes, BytesMut};
 
-use super::{GroupId, LogPosition};
+use super::{GroupId, LogPosition, damaged};
 use crate::node::planted_bugs;
 use crate::protocol::records::{self, BatchHeader};
 
@@ -41,15 +43,20 @@ pub fn patch_entry(
     group: GroupId,
     at: LogPosition,
     next_offset: i64,
-) -> Result<PatchedPayload, String> {
-    let bad = |what: String| format!("{group}: entry {} of term {}: {what}", at.index, at.term);
+) -> io::Result<PatchedPayload> {
+    let bad = |what: String| {
+        damaged(format!(
+            "{group}: entry {} of term {}: {what}",
+            at.index, at.term
+        ))
+    };
     let epoch = i32::try_from(at.term)
         .map_err(|_| bad("the term is too large for a leader epoch".into()))?;
     let epoch = planted_bugs::stamped_epoch(epoch);
     let mut unpatched = Vec::new();
     let (mut offset, mut max_timestamp) = (next_offset, -1);
     for batch in walk(&payload) {
-        let batch = batch.map_err(&bad)?;
+        let batch = batch.map_err(|error| bad(error.to_string()))?;
         let header = batch.header;
         if header.leader_epoch == UNPATCHED {
             unpatched.push((batch, offset));
@@ -85,7 +92,7 @@ fn patched(payload: Bytes, batches: &[(BatchSpan, i64)], epoch: i32) -> Bytes {
 }
 
 /// Iterates over the batches of a payload. The payload must contain nothing else.
-pub fn walk(payload: &[u8]) -> impl Iterator<Item = Result<BatchSpan, String>> {
+pub fn walk(payload: &[u8]) -> impl Iterator<Item = io::Result<BatchSpan>> {
     let mut start = 0;
     std::iter::from_fn(move || {
         if start >= payload.len() {
@@ -97,18 +104,21 @@ pub fn walk(payload: &[u8]) -> impl Iterator<Item = Result<BatchSpan, String>> {
     })
 }
 
-fn batch_at(payload: &[u8], start: usize) -> Result<BatchSpan, String> {
+fn batch_at(payload: &[u8], start: usize) -> io::Result<BatchSpan> {
     let rest = &payload[start..];
-    let header = BatchHeader::parse(rest).map_err(|error| error.to_string())?;
+    let header = BatchHeader::parse(rest).map_err(damaged)?;
     if header.size() > rest.len() {
-        return Err(format!(
+        return Err(damaged(format!(
             "a batch has {} bytes, but only {} bytes are left",
             header.size(),
             rest.len()
-        ));
+        )));
     }
     if header.last_offset_delta < 0 {
-        return Err(format!("last offset delta {}", header.last_offset_delta));
+        return Err(damaged(format!(
+            "last offset delta {}",
+            header.last_offset_delta
+        )));
     }
     Ok(BatchSpan {
         start,
@@ -140,7 +150,7 @@ pub mod tests {
     const AT: LogPosition = LogPosition { term: 4, index: 9 };
 
     fn patch_at(payload: Bytes, next: i64) -> Result<PatchedPayload, String> {
-        patch_entry(payload, GroupId::METADATA, AT, next)
+        patch_entry(payload, GroupId::METADATA, AT, next).map_err(|error| error.to_string())
     }
 
     #[test]

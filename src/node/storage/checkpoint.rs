@@ -12,7 +12,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::epochs::{EpochStart, EpochTable};
-use super::sealed;
+use super::sealed::{self, FileDamage};
 use super::view::{LogView, Segment};
 use super::wal::WalPosition;
 use super::{GroupId, LogKind, LogPosition, Lost, SavedVote};
@@ -99,12 +99,13 @@ impl Checkpoint {
     }
 
     /// Decodes the file, or returns what is wrong with it.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, FileDamage> {
         let body = sealed::unseal(MAGIC, bytes)?;
-        let stored = StoredCheckpoint::decode(body).map_err(|error| error.to_string())?;
+        let stored = StoredCheckpoint::decode(body)?;
         let mut groups = BTreeMap::new();
         for log in stored.groups {
-            let id = GroupId::from_bytes(&log.id).ok_or("a group id has the wrong length")?;
+            let id = GroupId::from_bytes(&log.id)
+                .ok_or(FileDamage::Content("a group id has the wrong length"))?;
             let group_seq = log.group_seq;
             groups.insert(id, (log.view()?, group_seq));
         }
@@ -149,17 +150,17 @@ impl StoredLog {
         }
     }
 
-    fn view(self) -> Result<LogView, String> {
+    fn view(self) -> Result<LogView, FileDamage> {
         let mut segments = self.segments.iter().chain(&self.compacted);
         if segments.any(|one| one.last.index < one.first) {
-            return Err("a segment ends before it starts".to_owned());
+            return Err(FileDamage::Content("a segment ends before it starts"));
         }
         Ok(LogView {
             kind: match self.kind {
                 0 => None,
                 1 => Some(LogKind::Records),
                 2 => Some(LogKind::Opaque),
-                unknown => return Err(format!("unknown log kind {unknown}")),
+                _ => return Err(FileDamage::Content("unknown log kind")),
             },
             vote: self.vote,
             committed: self.committed,

@@ -21,8 +21,7 @@ use super::tail::Tail;
 use super::view::LogView;
 use super::{
     GroupId, GroupLog, GroupState, LogEntry, LogKind, LogPosition, Lost, OnSynced, Payload,
-    SavedVote, SpaceLevel, Storage, StorageContext, damaged, decode_clock, decode_log_start,
-    rejected,
+    SavedVote, SpaceLevel, Storage, StorageContext, decode_clock, decode_log_start, rejected,
 };
 use crate::node::planted_bugs;
 
@@ -462,7 +461,7 @@ impl VisibleLog {
             }
             Payload::Data(bytes) => {
                 let patched = batches::patch_entry(bytes, self.id, entry.at, next_offset);
-                (EntryKind::Data, patched.map_err(damaged)?)
+                (EntryKind::Data, patched?)
             }
         };
         if u32::try_from(patched.payload.len()).is_err() {

@@ -47,6 +47,7 @@ mod wal;
 #[cfg(test)]
 mod tests;
 
+use std::fmt::Display;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -57,12 +58,13 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{GroupId, NodeId, SyncMode};
-pub use clock::{decode_clock, encode_clock};
-pub use compacted::{CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog};
 use disk::Faults;
-pub use disk::SpaceLevel;
 use engine::{StorageContext, StorageThreads};
 use group::LogInner;
+
+pub use clock::{decode_clock, encode_clock};
+pub use compacted::{CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog};
+pub use disk::SpaceLevel;
 pub use log_start::{decode_log_start, encode_log_start};
 pub use retention::RetentionLimits;
 pub use stats::{SYNC_BOUNDS_US, StorageStats};
@@ -322,11 +324,11 @@ fn storage_error(what: String, source: io::Error) -> StorageError {
 }
 
 /// The error of a call that the log's state does not allow, such as an append that leaves a gap.
-fn rejected(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, what)
+fn rejected(what: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, what.to_string())
 }
 
 /// The error of a damaged file, or of a log that differs from the leader's.
-fn damaged(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn damaged(what: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what.to_string())
 }

@@ -24,7 +24,7 @@ use super::group::LogInner;
 use super::index_row::IndexRow;
 use super::segment_file_cache::SegmentFileCache;
 use super::view::Segment;
-use super::{GroupLog, LogEntry, damaged, rejected};
+use super::{GroupLog, LogEntry, rejected};
 use crate::protocol::records::BatchHeader;
 
 /// Maximum number of index rows per read.
@@ -241,7 +241,7 @@ impl Reader<'_> {
         let chunk = self.chunk(index..index + 1, 0)?;
         let pieces = chunk.map(ConsecutiveEntries::data).unwrap_or_default();
         let batches = pieces.iter().flat_map(|piece| batches::walk(piece));
-        let headers = batches.map(|batch| batch.map(|batch| batch.header).map_err(damaged));
+        let headers = batches.map(|batch| batch.map(|batch| batch.header));
         let is_after = |header: &BatchHeader| header.last_offset() >= from;
         headers
             .filter(|header| header.as_ref().map_or(true, is_after))

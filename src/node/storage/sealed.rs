@@ -8,6 +8,8 @@
 use std::io;
 use std::sync::Arc;
 
+use bytes::Buf;
+
 use super::disk::Disk;
 
 const VERSION: u32 = 1;
@@ -36,8 +38,8 @@ pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
 pub fn load<T>(
     disk: &Arc<Disk>,
     path: &str,
-    decode: impl Fn(&[u8]) -> Result<T, String>,
-) -> io::Result<Option<Result<T, String>>> {
+    decode: impl Fn(&[u8]) -> Result<T, FileDamage>,
+) -> io::Result<Option<Result<T, FileDamage>>> {
     let copy = copy_name(path);
     let (first, second) = (disk.read(path)?, disk.read(&copy)?);
     let mut wrong = None;
@@ -45,7 +47,7 @@ pub fn load<T>(
         match bytes.as_deref().map(&decode) {
             Some(Ok(value)) => {
                 if let Some(what) = &wrong {
-                    tracing::warn!(path, what, "a damaged file was restored from its copy");
+                    tracing::warn!(path, %what, "a damaged file was restored from its copy");
                 }
                 if let Some(bytes) = bytes.as_deref().filter(|_| other != bytes) {
                     disk.replace(other_path, bytes)?;
@@ -74,36 +76,55 @@ pub fn seal(magic: [u8; 8], body: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the body of a file, or what is wrong with the file.
-pub fn unseal(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], String> {
+pub fn unseal(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], FileDamage> {
     let Some((frame, body)) = bytes.split_at_checked(FRAME) else {
-        return Err(format!("the file has only {} bytes", bytes.len()));
+        return Err(FileDamage::TooShort(bytes.len()));
     };
     if frame[..8] != magic {
-        return Err("the file has an unknown format".to_owned());
+        return Err(FileDamage::UnknownFormat);
     }
     let crc = crc32c::crc32c_append(crc32c::crc32c(&frame[..20]), body);
-    let stored = u32::from_le_bytes(frame[20..].try_into().map_err(|_| "no checksum")?);
-    let version = u32::from_le_bytes(frame[8..12].try_into().map_err(|_| "no version")?);
+    let mut fields = &frame[8..];
+    let (version, length, stored) = (
+        fields.get_u32_le(),
+        fields.get_u64_le(),
+        fields.get_u32_le(),
+    );
     if version != VERSION {
-        return Err(format!(
-            "the file has format version {version}, but this chronik-dev reads version {VERSION}"
-        ));
+        return Err(FileDamage::Version(version));
     }
-    let length = u64::from_le_bytes(frame[12..20].try_into().map_err(|_| "no length")?);
+
     if length != body.len() as u64 {
-        return Err(format!(
-            "the body has {} bytes instead of {length}",
-            body.len()
-        ));
+        return Err(FileDamage::Length {
+            found: body.len(),
+            length,
+        });
     }
     if crc != stored {
-        return Err(format!(
-            "checksum mismatch: stored {stored:08x}, computed {crc:08x}"
-        ));
+        return Err(FileDamage::Checksum { stored, crc });
     }
     Ok(body)
 }
 
+/// What is wrong with a file that could be read.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FileDamage {
+    #[error("the file has only {0} bytes")]
+    TooShort(usize),
+    #[error("the file has an unknown format")]
+    UnknownFormat,
+    #[error("the file has format version {0}, but this chronik-dev reads version {VERSION}")]
+    Version(u32),
+    #[error("the body has {found} bytes instead of {length}")]
+    Length { found: usize, length: u64 },
+    #[error("checksum mismatch: stored {stored:08x}, computed {crc:08x}")]
+    Checksum { stored: u32, crc: u32 },
+    #[error(transparent)]
+    Encoding(#[from] prost::DecodeError),
+    /// The checksum is right, but the content is impossible.
+    #[error("{0}")]
+    Content(&'static str),
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use super::disk::Disk;
 use super::group::directory;
-use super::sealed;
+use super::sealed::{self, FileDamage};
 use super::{GroupId, LogPosition, damaged};
 
 const SUFFIX: &str = ".state";
@@ -217,12 +217,14 @@ fn position_of((index, term): (&u64, &u64)) -> LogPosition {
     }
 }
 
-fn check(at: LogPosition, bytes: &[u8]) -> Result<Bytes, String> {
+fn check(at: LogPosition, bytes: &[u8]) -> Result<Bytes, FileDamage> {
     let received = sealed::unseal(MAGIC_RECEIVED, bytes);
     let body = received.or_else(|_| sealed::unseal(MAGIC, bytes))?;
-    let (position, state) = body.split_at_checked(16).ok_or("it has no position")?;
+    let (position, state) = body
+        .split_at_checked(16)
+        .ok_or(FileDamage::Content("it has no position"))?;
     if position[..8] != at.index.to_le_bytes() || position[8..] != at.term.to_le_bytes() {
-        return Err("it belongs to another position".to_owned());
+        return Err(FileDamage::Content("it belongs to another position"));
     }
     Ok(Bytes::copy_from_slice(state))
 }

@@ -145,7 +145,7 @@ impl LogView {
     ///
     /// For an entry, [`LogView::append`] makes the same change and returns the entry's position in
     /// the segment.
-    pub fn apply(&mut self, change: &LogChange) -> Result<Vec<Segment>, String> {
+    pub fn apply(&mut self, change: &LogChange) -> Result<Vec<Segment>, InvalidChange> {
         match change {
             LogChange::Create(kind) => self.kind = Some(*kind),
             LogChange::Append(entry) => {
@@ -173,7 +173,7 @@ impl LogView {
     }
 
     /// Appends an entry and returns the position of its bytes in the segment.
-    pub fn append(&mut self, entry: &StoredEntry) -> Result<u64, String> {
+    pub fn append(&mut self, entry: &StoredEntry) -> Result<u64, InvalidChange> {
         self.check_append(entry)?;
         if let Some(number) = entry.opens {
             self.segments.push(Segment {
@@ -193,7 +193,10 @@ impl LogView {
         if entry.kind == EntryKind::Membership {
             self.members.insert(entry.at.index, entry.payload.clone());
         }
-        let segment = self.segments.last_mut().ok_or("no segment is open")?;
+        let segment = self
+            .segments
+            .last_mut()
+            .ok_or(InvalidChange::NoSegment(entry.at.index))?;
         let position = segment.bytes;
         segment.bytes += entry.data_len();
         segment.last = entry.at;
@@ -202,28 +205,25 @@ impl LogView {
         Ok(position)
     }
 
-    fn check_append(&self, entry: &StoredEntry) -> Result<(), String> {
+    fn check_append(&self, entry: &StoredEntry) -> Result<(), InvalidChange> {
         let at = entry.at;
         if self.next_index().is_some_and(|next| next != at.index) {
             let next = self.next_index().unwrap_or(0);
-            return Err(format!("entry {} where entry {next} is expected", at.index));
+            return Err(InvalidChange::Index {
+                found: at.index,
+                next,
+            });
         }
         if self.last.is_some_and(|last| last.term > at.term) {
-            return Err(format!(
-                "entry {} goes back to the lower term {}",
-                at.index, at.term
-            ));
+            return Err(InvalidChange::LowerTerm(at));
         }
         if entry.base_offset != self.next_offset {
             let (found, next) = (entry.base_offset, self.next_offset);
-            return Err(format!(
-                "entry {} has offset {found} where offset {next} is expected",
-                at.index
-            ));
+            return Err(InvalidChange::Offset { at, found, next });
         }
         let open = !self.must_open && !self.segments.is_empty();
         if entry.opens.is_none() && !open {
-            return Err(format!("no segment is open for entry {}", at.index));
+            return Err(InvalidChange::NoSegment(at.index));
         }
         Ok(())
     }
@@ -233,10 +233,10 @@ impl LogView {
         last: Option<LogPosition>,
         next_offset: i64,
         segment_bytes: u64,
-    ) -> Result<Vec<Segment>, String> {
+    ) -> Result<Vec<Segment>, InvalidChange> {
         let last = last.max(self.purged);
         if last > self.last {
-            return Err("cannot truncate to an entry that does not exist".to_owned());
+            return Err(InvalidChange::TruncateBeyondEnd);
         }
         let kept = last.map_or(0, |last| {
             self.segments
@@ -336,6 +336,24 @@ impl LogView {
     }
 }
 
+/// A change that the state of a log does not allow.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidChange {
+    #[error("entry {found} where entry {next} is expected")]
+    Index { found: u64, next: u64 },
+    #[error("entry {} goes back to the lower term {}", .0.index, .0.term)]
+    LowerTerm(LogPosition),
+    #[error("entry {} has offset {found} where offset {next} is expected", .at.index)]
+    Offset {
+        at: LogPosition,
+        found: i64,
+        next: i64,
+    },
+    #[error("no segment is open for entry {0}")]
+    NoSegment(u64),
+    #[error("cannot truncate to an entry that does not exist")]
+    TruncateBeyondEnd,
+}
 #[cfg(test)]
 mod tests {
     use super::*;

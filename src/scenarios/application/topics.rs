@@ -15,7 +15,7 @@ use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request
 use crate::client::{Connection, ErrorCode};
 use crate::model::ClusterSpec;
 use crate::protocol::records::{BatchHeader, Batches, Record, records};
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
 use crate::scenarios::workload::{AbortedBatches, fetched};
 use crate::supervisor::traffic::{Partition, Traffic, digest};
 
@@ -76,10 +76,6 @@ pub struct TopicReader {
     brokers: Vec<SocketAddr>,
     limit: Duration,
     timeout: Duration,
-}
-
-fn text(error: impl std::fmt::Display) -> String {
-    format!("{error}")
 }
 
 fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
@@ -195,7 +191,7 @@ impl TopicReader {
 
     /// Asks all nodes, and keeps the highest epoch of each partition. A leader that was isolated a moment
     /// ago may not know yet that it was replaced, and lacks the newest records.
-    async fn view(&self) -> Result<ClusterView, String> {
+    async fn view(&self) -> Result<ClusterView, Unmet> {
         let asked = self
             .brokers
             .iter()
@@ -204,19 +200,19 @@ impl TopicReader {
         views.reduce(newest).ok_or_else(|| "no node answers".into())
     }
 
-    fn leader(&self, view: &ClusterView, partition: &Partition) -> Result<SocketAddr, String> {
+    fn leader(&self, view: &ClusterView, partition: &Partition) -> Result<SocketAddr, Unmet> {
         let leader = view.leader(&partition.topic, partition.index as u32);
         let address = leader.and_then(|node| self.brokers.get(node.position()));
         address
             .copied()
-            .ok_or_else(|| format!("{partition} has no leader"))
+            .ok_or_else(|| unmet!("{partition} has no leader"))
     }
 
     async fn ends(
         &self,
         view: &ClusterView,
         wanted: impl Fn(&Partition) -> bool,
-    ) -> Result<BTreeMap<Partition, i64>, String> {
+    ) -> Result<BTreeMap<Partition, i64>, Unmet> {
         let mut ends = BTreeMap::new();
         for partition in partitions(view).filter(wanted) {
             let end = offset(
@@ -237,12 +233,12 @@ async fn offset(
     partition: &Partition,
     which: OffsetSpec,
     timeout: Duration,
-) -> Result<i64, String> {
-    let admin = Admin::connect(leader, timeout).await.map_err(text)?;
+) -> Result<i64, Unmet> {
+    let admin = Admin::connect(leader, timeout).await?;
     admin
         .list_offset(&partition.topic, partition.index as u32, which)
         .await
-        .map_err(text)
+        .map_err(Unmet::observed)
 }
 
 /// Reads with `read_committed` as far as possible. Behind an open transaction, it goes on with the
@@ -252,10 +248,10 @@ async fn read_log(
     partition: &Partition,
     log: &mut PartitionLog,
     timeout: Duration,
-) -> Result<(), String> {
+) -> Result<(), Unmet> {
     let mut next = offset(leader, partition, OffsetSpec::Earliest, timeout).await?;
     let end = offset(leader, partition, OffsetSpec::Latest, timeout).await?;
-    let connection = Connection::open(leader, timeout).await.map_err(text)?;
+    let connection = Connection::open(leader, timeout).await?;
     let (mut is_stable, mut offsets) = (true, 0);
     while next < end {
         let position = Position {
@@ -264,14 +260,14 @@ async fn read_log(
         };
         let request = fetch_request(&partition.topic, &[position], FETCH)
             .with_isolation_level(is_stable.into());
-        let answer = connection.call(request, timeout).await.map_err(text)?;
+        let answer = connection.call(request, timeout).await?;
         let data = fetched(answer, &partition.topic, partition.index as u32)
             .map_err(ErrorCode)
-            .map_err(text)?;
+            .map_err(Unmet::observed)?;
         let mut aborted = AbortedBatches::new(data.aborted_transactions);
         for batch in Batches::new(data.records.unwrap_or_default()) {
-            let batch = batch.map_err(text)?;
-            let header = BatchHeader::parse(&batch).map_err(text)?;
+            let batch = batch.map_err(Unmet::observed)?;
+            let header = BatchHeader::parse(&batch).map_err(Unmet::observed)?;
             next = next.max(header.last_offset() + 1);
             offsets += i64::from(header.count);
             if aborted.has(&batch)
@@ -280,7 +276,7 @@ async fn read_log(
             {
                 continue;
             }
-            let records = records(&batch).map_err(text)?;
+            let records = records(&batch).map_err(Unmet::observed)?;
             log.add_keys(&partition.topic, &records);
             log.batches.push(StoredBatch {
                 offset: header.base_offset,
@@ -289,7 +285,7 @@ async fn read_log(
             });
         }
         if next == position.offset && !std::mem::take(&mut is_stable) {
-            return Err(format!("{partition} returns no records at offset {next}"));
+            return Err(unmet!("{partition} returns no records at offset {next}"));
         }
     }
     log.is_complete = offsets == next;

@@ -76,7 +76,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.until_after(alone, ALONE).await?;
     match behind {
         Ok(()) => run.expect_no_acks(EXPECTATION, alone),
-        Err(why) => run.not_observed(EXPECTATION, why),
+        Err(why) => run.not_observed(EXPECTATION, why.to_string()),
     }
 
     for fault in broken {

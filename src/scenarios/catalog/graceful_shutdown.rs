@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::load_orders;
 use crate::model::{NodeId, defaults};
-use crate::scenarios::error::ScenarioError;
+use crate::scenarios::error::{ScenarioError, Unmet, unmet};
 use crate::scenarios::history::{
     FaultKind, FaultNumber, History, Micros, MinimumEvidence, NodeChange, Phase, TopicPartition,
     millis,
@@ -54,9 +54,9 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.finish().await
 }
 
-fn look<T>(run: &ScenarioRun, look: impl FnOnce(&History) -> Option<T>) -> Result<T, String> {
+fn look<T>(run: &ScenarioRun, look: impl FnOnce(&History) -> Option<T>) -> Result<T, Unmet> {
     let found = run.context.recorder.with_history(look);
-    found.ok_or_else(|| String::from("its exit was not observed"))
+    found.ok_or_else(|| unmet!("its exit was not observed"))
 }
 
 /// Returns the time of SIGTERM, the time of the exit and the exit status.
@@ -76,14 +76,14 @@ fn exit_code(run: &ScenarioRun) -> i32 {
     run.plan.engine.file().map_or(0, |file| file.stop.exit_code)
 }
 
-fn ended_well(run: &ScenarioRun, stop: FaultNumber, node: NodeId) -> Result<(), String> {
+fn ended_well(run: &ScenarioRun, stop: FaultNumber, node: NodeId) -> Result<(), Unmet> {
     let (signalled, ended, status) = look(run, |history| end_of(history, stop, node))?;
     let took = ended.since(signalled);
     let is_clean = format!("{status} ").starts_with(&format!("exit code {} ", exit_code(run)));
     if is_clean && took <= run.extended(run.plan.engine.stop_grace(), signalled) {
         return Ok(());
     }
-    Err(format!("{status} after {:.0} ms", millis(took)))
+    Err(unmet!("{status} after {:.0} ms", millis(took)))
 }
 
 /// Checks that another node was named as leader, or acked a write, before the old leader exited.
@@ -91,7 +91,7 @@ fn handed_over(
     run: &ScenarioRun,
     stop: FaultNumber,
     (old, partition): (NodeId, TopicPartition),
-) -> Result<(), String> {
+) -> Result<(), Unmet> {
     let (signalled, ended, _) = look(run, |history| end_of(history, stop, old))?;
     let moved = look(run, |history| {
         let mut reported = history.metadata_of(partition);
@@ -112,7 +112,7 @@ fn handed_over(
     if moved.since(ended) <= run.extended(Duration::ZERO, signalled) {
         return Ok(());
     }
-    Err(format!(
+    Err(unmet!(
         "it exited at {ended}, and another leader was first seen at {moved}"
     ))
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::PARTITIONS;
 use crate::client::admin::{Admin, ConfigEntry};
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
 use crate::scenarios::history::{Event, FaultKind, MinimumEvidence, Phase};
 use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, committed_offsets};
@@ -87,7 +87,7 @@ async fn compare(
         if was == is {
             return Ok(());
         }
-        Err(format!("before {was}; now {is}"))
+        Err(unmet!("before {was}; now {is}"))
     };
     let promises = [
         (
@@ -115,7 +115,7 @@ async fn remember(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedStat
     .await
 }
 
-async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, String> {
+async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, Unmet> {
     let views = run.views().await?;
     let (_, view) = views.first().ok_or("there are no nodes")?;
     let topics = view.topics.iter().map(|topic| {
@@ -130,15 +130,11 @@ async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, St
         .values()
         .next()
         .ok_or("there are no nodes")?;
-    let admin = Admin::connect(addr, run.timeout()).await;
-    let admin = admin.map_err(|error| error.to_string())?;
+    let admin = Admin::connect(addr, run.timeout()).await?;
     let mut configs = BTreeMap::new();
     for topic in &run.topics {
         let own = admin.topic_configs(&topic.name).await;
-        configs.insert(
-            topic.name.to_string(),
-            own.map_err(|error| error.to_string())?,
-        );
+        configs.insert(topic.name.to_string(), own?);
     }
     let offsets = committed_offsets(&run.context.recorder, addr, orders).await?;
     let committed = offsets.iter().map(|it| (it.partition.1, it.offset));

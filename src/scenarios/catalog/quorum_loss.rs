@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::load_orders;
 use crate::client::{ErrorCode, admin};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, until_now};
+use crate::scenarios::error::{ScenarioError, unmet, until_now};
 use crate::scenarios::history::{
     FaultKind, History, Micros, MinimumEvidence, Phase, ProduceOutcome, TopicPartition,
 };
@@ -57,7 +57,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         if refused >= REFUSALS && answered >= ANSWERS {
             return Ok(());
         }
-        Err(format!(
+        Err(unmet!(
             "{refused} of {REFUSALS} writes were rejected; the slowest partition returned \
                  {answered} of {ANSWERS} responses"
         ))

@@ -9,7 +9,7 @@ use kafka_protocol::ResponseError;
 use super::PARTITIONS;
 use crate::client::ErrorCode;
 use crate::model::{Capability, NodeId};
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, unmet, until};
 use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
 use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
@@ -110,7 +110,7 @@ async fn cancel_after_the_voters_have_left(
             let voters = run.voters(node, &original[0]).await?;
             (voters == [node])
                 .then_some(())
-                .ok_or_else(|| format!("the voters are {voters:?}"))
+                .ok_or_else(|| unmet!("the voters are {voters:?}"))
         })
         .await?;
         let has_ended = ErrorCode(ResponseError::NoReassignmentInProgress.code());
@@ -120,7 +120,7 @@ async fn cancel_after_the_voters_have_left(
             async || match mover.cancel(node, &original[0]).await {
                 Ok(()) => Ok(true),
                 Err(error) if error.code() == Some(has_ended) => Ok(false),
-                Err(error) => Err(error.to_string()),
+                Err(error) => Err(Unmet::observed(error)),
             },
         );
         if is_cancelled.await? {

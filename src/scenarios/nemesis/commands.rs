@@ -19,7 +19,7 @@ use crate::client::admin::{self, Admin};
 use crate::model::defaults::FAULT_COMMAND_TIMEOUT;
 use crate::model::template::{LineError, Template, parse_toml, time_limit};
 use crate::model::{Engine, NodeId, show_duration};
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, unmet, until};
 use crate::scenarios::history::FaultKind;
 use crate::scenarios::machine::unnamed_file;
 use crate::scenarios::workload::Brokers;
@@ -199,7 +199,7 @@ impl RemoteNodes {
         self.commands.run(&command).await?;
         let proof = until("it has an effect", limit, async || {
             match admin.metadata(Some(&[])).await {
-                Ok(_) => Err(format!("{node} still answers")),
+                Ok(_) => Err(unmet!("{node} still answers")),
                 Err(error) => Ok(format!("{node} does not answer: {error}")),
             }
         });
@@ -228,7 +228,7 @@ impl RemoteNodes {
             self.commands.file.timeout,
             async || {
                 let view = admin::metadata(self.brokers[&node], Some(&[]), self.timeout).await;
-                view.map(drop).map_err(|error| format!("{node}: {error}"))
+                view.map(drop).map_err(|error| unmet!("{node}: {error}"))
             },
         )
         .await

@@ -8,7 +8,7 @@ mod commands;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::error::{ScenarioError, until};
+use super::error::{ScenarioError, unmet, until};
 use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
 use super::workload::RunContext;
 use crate::model::NodeId;
@@ -223,9 +223,9 @@ impl Nemesis {
             self.active.get(&number).and_then(|active| active.id),
         );
         let used = until("the fault has hit its requests", within, async || {
-            let activity = handle.activity().await.map_err(|error| error.to_string())?;
+            let activity = handle.activity().await?;
             let used = activity.used_fault.filter(|used| Some(*used) == id);
-            used.ok_or_else(|| String::from("the relays still wait for requests"))
+            used.ok_or_else(|| unmet!("the relays still wait for requests"))
         });
         used.await?;
         self.proven(
@@ -351,11 +351,11 @@ impl Nemesis {
     async fn running(&self, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let handle = self.handle()?;
         until("killed nodes start", SPAWNED_WITHIN, async || {
-            let status = handle.nodes().await.map_err(|error| error.to_string())?;
+            let status = handle.nodes().await?;
             let down = nodes
                 .iter()
                 .find(|node| status.nodes[node.position()].pid.is_none());
-            down.map_or(Ok(()), |node| Err(format!("{node} is not running")))
+            down.map_or(Ok(()), |node| Err(unmet!("{node} is not running")))
         })
         .await
     }
@@ -369,7 +369,7 @@ impl Nemesis {
             let handle = self.handle()?;
             until(what, ANSWER_WITHIN, async || {
                 let answered = handle.probe_link(*from, *to, ANSWER_WITHIN).await;
-                answered.map_err(|why| format!("{from} to {to}: {why}"))
+                answered.map_err(|why| unmet!("{from} to {to}: {why}"))
             })
             .await?;
         }

@@ -5,32 +5,29 @@ use std::net::SocketAddr;
 
 use crate::client::admin::{ClusterView, PartitionView, TopicView};
 use crate::model::NodeId;
+use crate::scenarios::error::{Unmet, unmet};
 use crate::scenarios::history::NO_EPOCH;
 
 /// Checks that all nodes describe a topic alike, with a leader and a complete ISR for each partition.
-pub fn in_sync(
-    views: &[(NodeId, ClusterView)],
-    topic: &str,
-    partitions: u32,
-) -> Result<(), String> {
+pub fn in_sync(views: &[(NodeId, ClusterView)], topic: &str, partitions: u32) -> Result<(), Unmet> {
     let mut earlier: Vec<(NodeId, &TopicView)> = Vec::new();
     for (node, view) in views {
         let found = view.topic(topic).filter(|found| found.error.is_none());
-        let found = found.ok_or_else(|| format!("{node} does not list {topic}"))?;
+        let found = found.ok_or_else(|| unmet!("{node} does not list {topic}"))?;
         let listed = found.partitions.len();
         if listed != partitions as usize {
-            return Err(format!(
+            return Err(unmet!(
                 "{node} lists {listed} of {partitions} partitions of {topic}"
             ));
         }
         let is_unhealthy =
             |own: &&PartitionView| own.leader.is_none() || own.isr.len() != own.replicas.len();
         if let Some(own) = found.partitions.iter().find(is_unhealthy) {
-            return Err(format!("{node} reports {}", described(own)));
+            return Err(unmet!("{node} reports {}", described(own)));
         }
         for (other, expected) in &earlier {
             check_same_topic(found, expected)
-                .map_err(|difference| format!("{node} and {other} report {difference}"))?;
+                .map_err(|difference| unmet!("{node} and {other} report {difference}"))?;
         }
         earlier.push((*node, found));
     }
@@ -39,15 +36,15 @@ pub fn in_sync(
 
 /// Compares two descriptions of a topic. A node with an earlier version of Metadata may lack the topic's id and
 /// the leader epochs.
-pub fn check_same_topic(one: &TopicView, other: &TopicView) -> Result<(), String> {
+pub fn check_same_topic(one: &TopicView, other: &TopicView) -> Result<(), Unmet> {
     let mut pairs = one.partitions.iter().zip(&other.partitions);
     if let Some((left, right)) = pairs.find(|(left, right)| !is_same_partition(left, right)) {
-        return Err(format!("{}, and {}", described(left), described(right)));
+        return Err(unmet!("{}, and {}", described(left), described(right)));
     }
     let ids_differ = one.id.is_some() && other.id.is_some() && one.id != other.id;
     let rest = |topic: &TopicView| (topic.internal, topic.error, topic.partitions.len());
     if one.name != other.name || ids_differ || rest(one) != rest(other) {
-        return Err(format!("different ids or flags for {}", one.name));
+        return Err(unmet!("different ids or flags for {}", one.name));
     }
     Ok(())
 }
@@ -83,18 +80,16 @@ fn described(partition: &PartitionView) -> String {
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,
-) -> Result<Vec<(NodeId, SocketAddr)>, String> {
+) -> Result<Vec<(NodeId, SocketAddr)>, Unmet> {
     let mut others = Vec::new();
     for (node, view) in views {
         let (first, expected) = &views[0];
         if view.cluster_id != expected.cluster_id {
-            return Err(format!("{node} and {first} report different cluster ids"));
+            return Err(unmet!("{node} and {first} report different cluster ids"));
         }
         let mut brokers = view.brokers.iter();
         if !brokers.any(|broker| Some(broker.id) == view.controller) {
-            return Err(format!(
-                "{node} names none of its brokers as the controller"
-            ));
+            return Err(unmet!("{node} names none of its brokers as the controller"));
         }
         for broker in &view.brokers {
             let Some(known) = known.get(&broker.id) else {
@@ -105,7 +100,7 @@ pub fn other_addresses(
                 Some(addr) if addr.port() == known.port() => others.push((*node, addr)),
                 _ => {
                     let (id, host, port) = (broker.id, &broker.host, broker.port);
-                    return Err(format!(
+                    return Err(unmet!(
                         "{node} lists {id} at {host}:{port}, but it is at {known}"
                     ));
                 }

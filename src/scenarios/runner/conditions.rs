@@ -11,7 +11,7 @@ use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
 use crate::client::{Connection, http};
 use crate::model::{Invariant, NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
-use crate::scenarios::error::{ScenarioError, until, until_now};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until, until_now};
 use crate::scenarios::history::{ClientKind, TopicPartition};
 use crate::scenarios::workload::{LoadTopic, Replica, Workload, write_probe};
 use crate::supervisor::has_all_classes;
@@ -57,8 +57,8 @@ impl ScenarioRun {
             COMPLETE_WITHIN,
             || match has_all_classes(&dir) {
                 Ok(true) => Ok(()),
-                Ok(false) => Err(format!("{node} has not sealed a segment")),
-                Err(error) => Err(error.to_string()),
+                Ok(false) => Err(unmet!("{node} has not sealed a segment")),
+                Err(error) => Err(Unmet::observed(error)),
             },
         )
         .await
@@ -87,7 +87,7 @@ impl ScenarioRun {
                     .as_deref()
                     .unwrap_or("the others are damaged or missing");
                 let name = format!("{}-{}", topic.name, partition.1);
-                let last = || format!("{node} returns {intact} of {goal} records of {name}: {why}");
+                let last = || unmet!("{node} returns {intact} of {goal} records of {name}: {why}");
                 (intact >= goal).then_some(()).ok_or_else(last)
             })
             .await?;
@@ -118,14 +118,14 @@ impl ScenarioRun {
             workload.keep_transaction_open();
             until_now("a transaction is open", self.limit(), || {
                 let is_open = workload.has_open_transaction();
-                is_open.then_some(()).ok_or_else(|| String::from("none is"))
+                is_open.then_some(()).ok_or_else(|| unmet!("none is"))
             })
             .await?;
         }
         let goal = self.acked_end(partition) + (SMALL_SEGMENT / self.plan.size) as i64;
         until_now("a segment is sealed", self.limit(), || {
             let end = self.acked_end(partition);
-            let last = || format!("the last acked record has offset {}", end - 1);
+            let last = || unmet!("the last acked record has offset {}", end - 1);
             (end > goal).then_some(()).ok_or_else(last)
         })
         .await
@@ -146,7 +146,7 @@ impl ScenarioRun {
             let whole = own.find(|partition| partition.log_start == 0);
             whole.map_or(Ok(()), |whole| {
                 let (partition, end) = (whole.partition, whole.log_end);
-                Err(format!("partition {partition} has offsets 0 to {end}"))
+                Err(unmet!("partition {partition} has offsets 0 to {end}"))
             })
         })
         .await
@@ -167,7 +167,7 @@ impl ScenarioRun {
                 let partitions = self.partitions_of(nodes, topic).await?;
                 match nodes.len() * topic.partitions as usize {
                     all if partitions.len() >= all => Ok(()),
-                    all => Err(format!("there are {} of {all} replicas", partitions.len())),
+                    all => Err(unmet!("there are {} of {all} replicas", partitions.len())),
                 }
             },
         )
@@ -177,12 +177,7 @@ impl ScenarioRun {
     /// Returns the log start of a node's replica, from the node's `/status`. If no records expire
     /// in this scenario, returns 0 without a request, because other Kafka brokers have no
     /// `/status`.
-    pub async fn log_start(
-        &self,
-        node: NodeId,
-        topic: &str,
-        partition: u32,
-    ) -> Result<i64, String> {
+    pub async fn log_start(&self, node: NodeId, topic: &str, partition: u32) -> Result<i64, Unmet> {
         let recorder = &self.context.recorder;
         let keeps = recorder.with_history(|history| history.header.minimum.keeps);
         if keeps.is_none() {
@@ -191,16 +186,16 @@ impl ScenarioRun {
         let status = node_status(node, self.cluster.metrics[&node]).await?;
         let mut partitions = status.partitions.iter();
         let own = partitions.find(|own| own.topic == topic && own.partition == partition);
-        let missing = || format!("{node} has no replica of {topic}-{partition}");
+        let missing = || unmet!("{node} has no replica of {topic}-{partition}");
         own.map(|own| own.log_start).ok_or_else(missing)
     }
 
     /// Checks that no replica of the topic on these nodes has all acked records.
-    pub async fn lack_records(&self, nodes: &[NodeId], topic: &LoadTopic) -> Result<(), String> {
+    pub async fn lack_records(&self, nodes: &[NodeId], topic: &LoadTopic) -> Result<(), Unmet> {
         for replica in self.partitions_of(nodes, topic).await? {
             let partition = TopicPartition(topic.number, replica.partition);
             if replica.log_end >= self.acked_end(partition) {
-                return Err(format!("a replica of {partition:?} was already complete"));
+                return Err(unmet!("a replica of {partition:?} was already complete"));
             }
         }
         Ok(())
@@ -211,7 +206,7 @@ impl ScenarioRun {
         &self,
         nodes: &[NodeId],
         topic: &LoadTopic,
-    ) -> Result<Vec<PartitionStatus>, String> {
+    ) -> Result<Vec<PartitionStatus>, Unmet> {
         let mut found = Vec::new();
         for node in nodes {
             let status = node_status(*node, self.cluster.metrics[node]).await?;
@@ -229,7 +224,7 @@ impl ScenarioRun {
                 let topic = view.topic(&topic.name).ok_or("the topic is missing")?;
                 let mut partitions = topic.partitions.iter();
                 if let Some(synced) = partitions.find(|one| one.isr.contains(&node)) {
-                    return Err(format!("the ISR of a partition is {:?}", synced.isr));
+                    return Err(unmet!("the ISR of a partition is {:?}", synced.isr));
                 }
             }
             Ok(())
@@ -237,17 +232,17 @@ impl ScenarioRun {
         .await
     }
 
-    pub async fn node_statuses(&self) -> Result<Vec<NodeStatus>, String> {
+    pub async fn node_statuses(&self) -> Result<Vec<NodeStatus>, Unmet> {
         let nodes = self.cluster.metrics.iter();
         let statuses = nodes.map(|(node, addr)| node_status(*node, *addr));
         futures::future::try_join_all(statuses).await
     }
 }
 
-pub async fn node_status(node: NodeId, addr: SocketAddr) -> Result<NodeStatus, String> {
+pub async fn node_status(node: NodeId, addr: SocketAddr) -> Result<NodeStatus, Unmet> {
     let answer = http::get(addr, "/status", ANSWER_WITHIN).await;
-    let (_, body) = answer.map_err(|error| format!("{node}: {error}"))?;
-    serde_json::from_slice(&body).map_err(|error| format!("{node}: {error}"))
+    let (_, body) = answer.map_err(|error| unmet!("{node}: {error}"))?;
+    serde_json::from_slice(&body).map_err(|error| unmet!("{node}: {error}"))
 }
 
 fn high_watermarks(nodes: &[NodeStatus]) -> BTreeMap<PartitionKey, i64> {
@@ -260,16 +255,16 @@ fn high_watermarks(nodes: &[NodeStatus]) -> BTreeMap<PartitionKey, i64> {
     highest
 }
 
-fn is_complete(node: &NodeStatus, goal: &BTreeMap<PartitionKey, i64>) -> Result<(), String> {
+fn is_complete(node: &NodeStatus, goal: &BTreeMap<PartitionKey, i64>) -> Result<(), Unmet> {
     if let Some(reason) = &node.not_ready_reason {
-        return Err(format!("{} is not ready: {reason}", node.node));
+        return Err(unmet!("{} is not ready: {reason}", node.node));
     }
     for partition in &node.partitions {
         let key = (partition.topic_id, partition.partition);
         let behind = goal.get(&key).is_some_and(|goal| partition.log_end < *goal);
         let out_of_sync = partition.isr.len() < partition.replicas.len();
         if behind || out_of_sync || partition.role == ReplicaRole::Repairing {
-            return Err(format!(
+            return Err(unmet!(
                 "{}, {}-{}: {:?}, log end {}, in sync {:?}",
                 node.node,
                 partition.topic,
@@ -331,7 +326,7 @@ impl ScenarioRun {
                     partition: NOT_RECORDED,
                 };
                 let read = replica.read(0..1, self.limit()).await;
-                let unread = read.unread.map(|why| format!("{node}: {why}"));
+                let unread = read.unread.map(|why| unmet!("{node}: {why}"));
                 unread.map_or(Ok(()), Err)?;
             }
             Ok(())
@@ -350,7 +345,7 @@ impl ScenarioRun {
             let mut views = self.views().await?;
             agreement::in_sync(&views, topic, partitions)?;
             let last = views.pop().map(|(_, view)| view);
-            last.ok_or_else(|| String::from("the cluster has no nodes"))
+            last.ok_or_else(|| unmet!("the cluster has no nodes"))
         };
         until("all replicas are in sync again", self.limit(), in_sync).await
     }
@@ -365,7 +360,7 @@ impl ScenarioRun {
                 for (node, addr) in agreement::other_addresses(&views, &self.context.brokers)? {
                     let connected = Connection::open(addr, self.timeout()).await;
                     connected.map_err(|error| {
-                        format!("{node} lists an address that does not work: {error}")
+                        unmet!("{node} lists an address that does not work: {error}")
                     })?;
                 }
                 Ok(())
@@ -380,7 +375,7 @@ impl ScenarioRun {
             for (node, view) in self.views().await? {
                 let listed: Vec<_> = view.brokers.iter().map(|broker| broker.id).collect();
                 if listed != nodes {
-                    return Err(format!("{node} lists {listed:?}"));
+                    return Err(unmet!("{node} lists {listed:?}"));
                 }
             }
             Ok(())
@@ -402,12 +397,12 @@ impl ScenarioRun {
         until("the metadata has a leader", self.limit(), async || {
             let nodes = self.node_statuses().await?;
             let leader = nodes.first().and_then(|node| node.metadata.leader);
-            leader.ok_or_else(|| String::from("the first node reports none"))
+            leader.ok_or_else(|| unmet!("the first node reports none"))
         })
         .await
     }
 
-    async fn same_leader(&self) -> Result<(), String> {
+    async fn same_leader(&self) -> Result<(), Unmet> {
         let nodes = self.node_statuses().await?;
         let leaders = nodes.iter().map(|node| (node.node, node.metadata.leader));
         let leaders: Vec<_> = leaders.collect();
@@ -418,16 +413,16 @@ impl ScenarioRun {
         if agree {
             return Ok(());
         }
-        Err(format!("the nodes report {leaders:?}"))
+        Err(unmet!("the nodes report {leaders:?}"))
     }
 
     pub async fn metrics_answer(&self) -> Result<(), ScenarioError> {
         until("every metrics port answers", self.limit(), async || {
             for (node, addr) in &self.cluster.metrics {
                 let answer = http::get(*addr, "/metrics", ANSWER_WITHIN).await;
-                let (code, body) = answer.map_err(|error| format!("{node}: {error}"))?;
+                let (code, body) = answer.map_err(|error| unmet!("{node}: {error}"))?;
                 if code != 200 || body.is_empty() {
-                    return Err(format!("{node} answers {code} with {} bytes", body.len()));
+                    return Err(unmet!("{node} answers {code} with {} bytes", body.len()));
                 }
             }
             Ok(())

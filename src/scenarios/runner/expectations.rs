@@ -9,7 +9,7 @@ use futures::future::{try_join, try_join_all};
 use super::scenario_run::ScenarioRun;
 use crate::model::Capability;
 use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
-use crate::scenarios::error::{ScenarioError, until, until_now};
+use crate::scenarios::error::{ScenarioError, Unmet, until, until_now};
 use crate::scenarios::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
     ProduceAttempt, TopicPartition, extension, millis,
@@ -23,12 +23,14 @@ const UNSETTLED: &str = "the running group has not ended its rebalance with all 
 
 impl ScenarioRun {
     /// Records whether an expectation was met.
-    pub fn expect(&self, what: &str, met: Result<(), String>) {
+    pub fn expect(&self, what: &str, met: Result<(), Unmet>) {
         self.note_expectation(
             what,
             match met {
                 Ok(()) => ExpectationResult::Satisfied,
-                Err(why) => ExpectationResult::Broken { why },
+                Err(why) => ExpectationResult::Broken {
+                    why: why.to_string(),
+                },
             },
         );
     }
@@ -72,7 +74,7 @@ impl ScenarioRun {
                     && all.any(|it| it.values == retry.values && !late(it.sent))
             };
             let ack = attempts.find(|it| it.is_acked() && late(it.sent) && !is_old(it));
-            ack.map(|ack| format!("{} acked a record sent at {}", ack.broker, ack.sent))
+            ack.map(|ack| unmet!("{} acked a record sent at {}", ack.broker, ack.sent))
         });
         self.expect(what, acked.map_or(Ok(()), Err));
     }
@@ -88,12 +90,12 @@ impl ScenarioRun {
             "new clients start",
             RefCell::new(String::from("a request was slow")),
         );
-        let note = |why: &String| last.borrow_mut().clone_from(why);
+        let note = |why: &Unmet| *last.borrow_mut() = why.to_string();
         let start = brokers.values().map(async |addr| {
             let producer = until(what, self.limit(), async || {
                 let identity = identity_from(&self.context, *addr).await;
                 let started = identity.map(|_identity| self.now());
-                started.map_err(|error| error.to_string()).inspect_err(note)
+                started.map_err(Unmet::from).inspect_err(note)
             });
             let mut group = NewGroup::new(recorder, &topics[0]);
             let group = until(what, self.limit(), async || {
@@ -105,7 +107,7 @@ impl ScenarioRun {
         });
         let started = match try_join(try_join_all(start), self.groups_settle()).await {
             Ok((times, settled)) if times.iter().all(|time| *time < settled) => {
-                last.replace(String::from(UNSETTLED));
+                last.replace(UNSETTLED.into());
                 settled
             }
             Ok((times, _settled)) => times.into_iter().fold(since, Micros::max),
@@ -126,7 +128,10 @@ impl ScenarioRun {
         if took > limit && (limit..extended).contains(&LONGEST_EXTENDED_LIMIT) {
             self.not_observed(what, format!("the machine was too slow to judge: {why}"));
         } else {
-            self.expect(what, (took <= extended).then_some(()).ok_or(why));
+            self.expect(
+                what,
+                (took <= extended).then_some(()).ok_or(Unmet::Observed(why)),
+            );
         }
         Ok(())
     }

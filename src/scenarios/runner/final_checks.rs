@@ -9,7 +9,7 @@ use super::agreement::{check_same_topic, other_addresses};
 use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, unmet, until};
 use crate::scenarios::history::{Event, History, TopicPartition};
 use crate::scenarios::workload::{
     LoadTopic, Replica, Searcher, abort, committed_offsets, group_of, metadata_seen,
@@ -62,10 +62,10 @@ impl ScenarioRun {
                 let (all, one) = tokio::try_join!(self.views(), self.views_of(Some(&names)))?;
                 for ((node, all), (_, one)) in all.iter().zip(&one) {
                     if all.brokers != one.brokers {
-                        return Err(format!("{node} lists other brokers with {topic} alone"));
+                        return Err(unmet!("{node} lists other brokers with {topic} alone"));
                     }
                     if all.topic(topic) != one.topic(topic) {
-                        return Err(format!("{node} describes {topic} in two ways"));
+                        return Err(unmet!("{node} describes {topic} in two ways"));
                     }
                 }
                 other_addresses(&[all, one].concat(), &self.context.brokers).map(drop)
@@ -180,7 +180,7 @@ impl ScenarioRun {
                 last = (Some(end.end), Instant::now());
             }
             let is_stable = last.1.elapsed() >= STABLE_FOR;
-            let growing = || format!("the log of {leader} still grows");
+            let growing = || unmet!("the log of {leader} still grows");
             is_stable.then_some(end).ok_or_else(growing)
         });
         let end = end.await?;
@@ -241,11 +241,11 @@ impl ScenarioRun {
             async || {
                 let views = self.views().await?;
                 match differing(&views) {
-                    None if is_degraded(&views, &self.topics) => Err(String::from(
-                        "a partition lacks a leader or a replica in sync",
-                    )),
+                    None if is_degraded(&views, &self.topics) => {
+                        Err(unmet!("a partition lacks a leader or a replica in sync"))
+                    }
                     None => Ok(views),
-                    Some(node) => Err(format!("{node} reports different metadata")),
+                    Some(node) => Err(unmet!("{node} reports different metadata")),
                 }
             },
         );

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::{ScenarioError, until, until_now};
+use crate::scenarios::error::{ScenarioError, unmet, until, until_now};
 use crate::scenarios::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
 use crate::scenarios::metrics::{OffsetAtTime, available, is_down, reached};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, Workload};
@@ -56,7 +56,7 @@ impl ScenarioRun {
                     .find(|partition| recent.clone().all(|end| end.partition != *partition))
             });
             missing.map_or(Ok(()), |partition| {
-                Err(format!("no answer for {}-{}", topic.name, partition.1))
+                Err(unmet!("no answer for {}-{}", topic.name, partition.1))
             })
         })
         .await
@@ -212,7 +212,7 @@ async fn while_advancing<P: PartialEq>(
             return Err(ScenarioError::TimedOut { what, within, last });
         }
         until(what, limit, async || match missing() {
-            Some((now, last)) if now == position => Err(last),
+            Some((now, last)) if now == position => Err(Unmet::Observed(last)),
             _ => Ok(()),
         })
         .await?;

@@ -7,7 +7,7 @@ use super::scenario_run::ScenarioRun;
 use crate::client::CallError;
 use crate::client::admin::{Admin, ClusterView};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
 use crate::scenarios::workload::{Brokers, Recorder};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
@@ -29,11 +29,11 @@ impl Placement {
         }
     }
 
-    fn check(&self, node: NodeId, view: &ClusterView) -> Result<(), String> {
+    fn check(&self, node: NodeId, view: &ClusterView) -> Result<(), Unmet> {
         let seen = view
             .topic(&self.topic)
             .and_then(|topic| topic.partition(self.partition));
-        let seen = seen.ok_or_else(|| format!("{node} does not list {}", self.topic))?;
+        let seen = seen.ok_or_else(|| unmet!("{node} does not list {}", self.topic))?;
         let is_in_sync = self
             .replicas
             .iter()
@@ -41,9 +41,10 @@ impl Placement {
         if seen.replicas == self.replicas && is_in_sync && seen.leader.is_some() {
             return Ok(());
         }
-        Err(format!(
+        Err(unmet!(
             "{node} describes {} with {seen:?}, not on {:?}",
-            self.topic, self.replicas
+            self.topic,
+            self.replicas
         ))
     }
 }
@@ -135,7 +136,7 @@ impl ScenarioRun {
     }
 
     /// The voters of a partition's Raft group, according to a node's log.
-    pub async fn voters(&self, node: NodeId, of: &Placement) -> Result<Vec<NodeId>, String> {
+    pub async fn voters(&self, node: NodeId, of: &Placement) -> Result<Vec<NodeId>, Unmet> {
         let mut replicas = node_status(node, self.cluster.metrics[&node])
             .await?
             .partitions
@@ -143,7 +144,7 @@ impl ScenarioRun {
         let replica =
             replicas.find(|replica| replica.topic == of.topic && replica.partition == of.partition);
         Ok(replica
-            .ok_or_else(|| format!("{node} has no replica of {}", of.topic))?
+            .ok_or_else(|| unmet!("{node} has no replica of {}", of.topic))?
             .voters)
     }
 
@@ -156,10 +157,7 @@ impl ScenarioRun {
         let mover = self.mover();
         let starts = targets.iter().map(|target| {
             until("a move begins", self.limit(), async || {
-                mover
-                    .start(broker, target)
-                    .await
-                    .map_err(|error| error.to_string())
+                mover.start(broker, target).await.map_err(Unmet::from)
             })
         });
         futures::future::try_join_all(starts).await.map(drop)
@@ -173,19 +171,12 @@ impl ScenarioRun {
     ) -> Result<(), ScenarioError> {
         self.step("waiting until the replicas have moved");
         until("the replicas have moved", self.limit(), async || {
-            let admin = self.mover().connect(broker).await;
-            let admin = admin.map_err(|error| error.to_string())?;
-            let moving = admin
-                .reassignments()
-                .await
-                .map_err(|error| error.to_string())?;
+            let admin = self.mover().connect(broker).await?;
+            let moving = admin.reassignments().await?;
             if !moving.is_empty() {
-                return Err(format!("{broker} lists moves of {}", moving.join(", ")));
+                return Err(unmet!("{broker} lists moves of {}", moving.join(", ")));
             }
-            let view = admin
-                .metadata(None)
-                .await
-                .map_err(|error| error.to_string())?;
+            let view = admin.metadata(None).await?;
             targets
                 .iter()
                 .try_for_each(|target| target.check(broker, &view))

@@ -12,7 +12,7 @@ use super::target::{Target, TargetCluster};
 use super::{RunPlan, delays};
 use crate::client::admin::{self, ClusterView};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, until, until_now};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until, until_now};
 use crate::scenarios::history::{
     Event, FaultNumber, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
     TopicPartition,
@@ -170,7 +170,7 @@ impl ScenarioRun {
     }
 
     /// Asks every node for its current metadata.
-    pub async fn views(&self) -> Result<Vec<(NodeId, ClusterView)>, String> {
+    pub async fn views(&self) -> Result<Vec<(NodeId, ClusterView)>, Unmet> {
         self.views_of(None).await
     }
 
@@ -178,10 +178,10 @@ impl ScenarioRun {
     pub async fn views_of(
         &self,
         topics: Option<&[&str]>,
-    ) -> Result<Vec<(NodeId, ClusterView)>, String> {
+    ) -> Result<Vec<(NodeId, ClusterView)>, Unmet> {
         let views = self.context.brokers.iter().map(async |(node, addr)| {
             let view = admin::metadata(*addr, topics, self.timeout()).await;
-            let mut view = view.map_err(|error| format!("{node}: {error}"))?;
+            let mut view = view.map_err(|error| unmet!("{node}: {error}"))?;
             // The ISR is a set, so nodes may list it in any order.
             for partition in view
                 .topics
@@ -190,7 +190,7 @@ impl ScenarioRun {
             {
                 partition.isr.sort_unstable();
             }
-            Ok::<_, String>((*node, view))
+            Ok::<_, Unmet>((*node, view))
         });
         futures::future::try_join_all(views).await
     }
@@ -247,7 +247,7 @@ impl ScenarioRun {
             if all >= wanted && acked.iter().all(|acked| *acked >= each) {
                 return Ok(());
             }
-            Err(format!(
+            Err(unmet!(
                 "{all} of {wanted} records acked, by partition {acked:?}"
             ))
         })
@@ -283,7 +283,7 @@ impl ScenarioRun {
         until_now("every record is acked", within, || {
             match self.context.recorder.acked() {
                 acked if acked >= wanted => Ok(()),
-                acked => Err(format!("{acked} of {wanted} records are acked")),
+                acked => Err(unmet!("{acked} of {wanted} records are acked")),
             }
         })
         .await
@@ -293,7 +293,7 @@ impl ScenarioRun {
     pub async fn leader(&self, partition: TopicPartition) -> Result<NodeId, ScenarioError> {
         until_now("a partition has a leader", self.limit(), || {
             let leader = self.context.leaders.of(partition);
-            leader.ok_or_else(|| String::from("no node reports one"))
+            leader.ok_or_else(|| unmet!("no node reports one"))
         })
         .await
     }
@@ -310,13 +310,10 @@ impl ScenarioRun {
                     _ if !self.plan.target.is_supervised()
                         && self.context.recorder.with_history(has_changed) => {}
                     Some(leader) => {
-                        return Err(format!(
-                            "partition {} is still led by {leader}",
-                            partition.1
-                        ));
+                        return Err(unmet!("partition {} is still led by {leader}", partition.1));
                     }
                     None => {
-                        return Err(format!(
+                        return Err(unmet!(
                             "no node reports a new leader of partition {}",
                             partition.1
                         ));
@@ -356,23 +353,22 @@ impl ScenarioRun {
         node: NodeId,
         topic: &str,
         partition: TopicPartition,
-    ) -> Result<[LogEnd; 2], String> {
+    ) -> Result<[LogEnd; 2], Unmet> {
         let leader = self.context.leaders.of(partition);
         let leader = leader.ok_or("no leader is known")?;
         let addr = self.context.brokers[&leader];
-        let view = admin::metadata(addr, Some(&[topic]), self.timeout()).await;
-        let view = view.map_err(|error| error.to_string())?;
+        let view = admin::metadata(addr, Some(&[topic]), self.timeout()).await?;
         let found = view.topic(topic);
         let found = found.and_then(|topic| topic.partition(partition.1));
         let isr = found.map_or(&[][..], |partition| &partition.isr);
         if !isr.contains(&node) {
-            return Err(format!("the ISR of partition {} is {isr:?}", partition.1));
+            return Err(unmet!("the ISR of partition {} is {isr:?}", partition.1));
         }
         // Read the leader's log end first: the node must have all records below that offset.
         let led = self.log_end(leader, topic, partition).await?;
         let own = self.log_end(node, topic, partition).await?;
         if own.end < led.end {
-            return Err(format!("{node} is at {}, {leader} at {}", own.end, led.end));
+            return Err(unmet!("{node} is at {}, {leader} at {}", own.end, led.end));
         }
         Ok([led, own])
     }
@@ -383,7 +379,7 @@ impl ScenarioRun {
         node: NodeId,
         topic: &str,
         partition: TopicPartition,
-    ) -> Result<LogEnd, String> {
+    ) -> Result<LogEnd, Unmet> {
         let replica = Replica {
             context: &self.context,
             node,
@@ -408,7 +404,7 @@ impl ScenarioRun {
         until_now("time passes", length + self.limit(), || {
             match self.now().since(since) {
                 passed if passed >= length => Ok(()),
-                passed => Err(format!("{} ms have passed", passed.as_millis())),
+                passed => Err(unmet!("{} ms have passed", passed.as_millis())),
             }
         })
         .await

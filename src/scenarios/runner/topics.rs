@@ -6,7 +6,7 @@ use super::scenario_run::ScenarioRun;
 use crate::client::admin::NewTopic;
 use crate::client::{ErrorCode, bootstrap};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, unmet, until};
 use crate::scenarios::history::{Event, Topic, TopicDeleted};
 use crate::scenarios::workload::LoadTopic;
 
@@ -147,11 +147,10 @@ impl ScenarioRun {
     async fn ask_to_delete(&self, name: &str) -> Result<(), ScenarioError> {
         let addrs: Vec<_> = self.context.brokers.values().copied().collect();
         until("a topic is deleted", self.limit(), async || {
-            let controller = bootstrap::controller(&addrs, self.limit()).await;
-            let controller = controller.map_err(|error| error.to_string())?;
+            let controller = bootstrap::controller(&addrs, self.limit()).await?;
             match controller.delete_topic(name).await {
                 Err(error) if error.code() != Some(ErrorCode::UNKNOWN_TOPIC) => {
-                    Err(error.to_string())
+                    Err(Unmet::observed(error))
                 }
                 _ => Ok(()),
             }
@@ -163,7 +162,7 @@ impl ScenarioRun {
         until("no node lists a deleted topic", self.limit(), async || {
             let views = self.views().await?;
             let found = views.iter().find(|(_, view)| view.topic(name).is_some());
-            found.map_or(Ok(()), |(node, _)| Err(format!("{node} lists {name}")))
+            found.map_or(Ok(()), |(node, _)| Err(unmet!("{node} lists {name}")))
         })
         .await
     }

@@ -7,7 +7,7 @@ use crate::client::admin::{Admin, ProducerIdentity};
 use crate::client::producer::Acks;
 use crate::client::{CallError, ClientError};
 use crate::model::defaults::PROGRESS_WITHIN;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, Unmet, until};
 
 /// A new producer id from the first of these brokers that returns one. Apache Kafka rejects the first
 /// request to each broker, while the broker gets a block of ids. `None` for acks=1, which allows no
@@ -26,9 +26,7 @@ pub async fn identity(
         context.recorder.timeout(PROGRESS_WITHIN),
         async move || {
             let addr = brokers.next().ok_or("there are no brokers")?;
-            identity_from(context, addr)
-                .await
-                .map_err(|error| error.to_string())
+            identity_from(context, addr).await.map_err(Unmet::from)
         },
     )
     .await

@@ -9,7 +9,7 @@ use super::tasks::resume_panic;
 use super::{ANSWER_WITHIN, RunContext, fetched, write_probe};
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use crate::client::{ClientError, Connection};
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, unmet, until};
 
 /// Their largest responses are three times the memory that a node has for responses.
 const PER_NODE: usize = 24;
@@ -61,7 +61,7 @@ impl IdleConsumers {
             }
             match self.waiting.len() {
                 0 => Ok(()),
-                count => Err(format!("{count} of them still wait")),
+                count => Err(unmet!("{count} of them still wait")),
             }
         })
         .await

@@ -26,6 +26,7 @@ use crate::client::group::{
 };
 use crate::client::{ClientError, Connection, ErrorCode};
 use crate::model::NodeId;
+use crate::scenarios::error::Unmet;
 use crate::scenarios::history::{
     AssignmentId, ClientId, Commit, CommitOutcome, CommittedOffset, Event, MemberLost, Micros,
     TopicPartition,
@@ -422,25 +423,20 @@ pub async fn committed_offsets(
     recorder: &Recorder,
     broker: SocketAddr,
     topic: &LoadTopic,
-) -> Result<Vec<CommittedOffset>, String> {
+) -> Result<Vec<CommittedOffset>, Unmet> {
     let group = group_of(topic);
-    let failed = |error: &dyn std::error::Error| error.to_string();
     let timeout = recorder.timeout(ANSWER_WITHIN);
-    let admin = Admin::connect(broker, timeout).await;
-    let admin = admin.map_err(|error| failed(&error))?;
-    let found = admin.find_coordinator(CoordinatorOf::Group, &group).await;
-    let found = found.map_err(|error| failed(&error))?;
-    let coordinator = Connection::open(found.addr, timeout).await;
-    let coordinator = coordinator.map_err(|error| failed(&error))?;
+    let admin = Admin::connect(broker, timeout).await?;
+    let found = admin.find_coordinator(CoordinatorOf::Group, &group).await?;
+    let coordinator = Connection::open(found.addr, timeout).await?;
     let partitions: Vec<u32> = (0..topic.partitions).collect();
     // The markers of a committed transaction follow later. Until then, its offsets are not returned.
     let request = offsets::question(&group, &topic.name, &partitions).with_require_stable(true);
     let (client, sent) = (recorder.next_client(), recorder.now());
-    let answer = coordinator.call(request, timeout).await;
-    let answer = answer.map_err(|error| failed(&error))?;
+    let answer = coordinator.call(request, timeout).await?;
     let answered = recorder.now();
-    let offsets =
-        offsets::committed(&answer, &topic.name).map_err(|code| ErrorCode(code).to_string())?;
+    let offsets = offsets::committed(&answer, &topic.name)
+        .map_err(|code| Unmet::observed(ErrorCode(code)))?;
     let committed = offsets
         .into_iter()
         .map(|(partition, offset)| CommittedOffset {

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use super::member::TIMEOUTS;
 use super::{ANSWER_WITHIN, LoadTopic, Recorder};
 use crate::client::group::{Member, MemberTimeouts, Membership, MembershipError};
+use crate::scenarios::error::{Unmet, unmet};
 use crate::scenarios::history::Micros;
 
 /// The offset that the group commits for each partition.
@@ -36,18 +37,18 @@ impl NewGroup {
 
     /// Asks `broker` for the coordinator, joins, commits and leaves. After an error it can be repeated.
     /// A wrong answer is recorded as a failed expectation. Returns when the member could have begun to read.
-    pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, String> {
+    pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.
             answer: self.recorder.timeout(ANSWER_WITHIN),
             join: self.recorder.timeout(TIMEOUTS.join),
             ..TIMEOUTS
         };
-        let member = Member::find(broker, &self.name, self.membership.clone(), timeouts).await;
-        let mut member = member.map_err(|error| error.to_string())?;
+        let mut member =
+            Member::find(broker, &self.name, self.membership.clone(), timeouts).await?;
         let served = self.use_coordinator(&mut member).await;
         self.membership = member.next_membership();
-        let started = served.map_err(|error| format!("group {}: {error}", self.name))?;
+        let started = served.map_err(|error| unmet!("group {}: {error}", self.name))?;
         // If that fails, the session timeout removes the member.
         drop(member.leave().await);
         Ok(started)

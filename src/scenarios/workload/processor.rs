@@ -96,7 +96,7 @@ impl Processor {
             let ended = session.end_transaction(transaction, ending);
             let (ended, ()) = tokio::join!(ended, haunt(zombie.take()));
             if let Err(why) = ended {
-                self.note_rejection(why);
+                self.note_rejection(why.to_string());
                 session = self.begin_session().await;
             }
         }

@@ -22,6 +22,7 @@ use crate::client::producer::{Acks, now_ms, produce_request};
 use crate::client::{Connection, ErrorCode};
 use crate::model::NodeId;
 use crate::protocol::records::BatchBuilder;
+use crate::scenarios::error::{Unmet, unmet};
 use crate::scenarios::history::{
     ClientId, Event, LogEnd, MIN_VALUE_LEN, Micros, Records, ReplicaRead, StableRead,
     TopicPartition, ValueHeader, ValueId, encode_value, topic_hash,
@@ -100,7 +101,7 @@ impl Replica<'_> {
     }
 
     /// The replica's high watermark, from a single fetch at `start`.
-    pub async fn log_end(self, start: i64) -> Result<LogEnd, String> {
+    pub async fn log_end(self, start: i64) -> Result<LogEnd, Unmet> {
         let connection = dial(self.context, self.node).await?;
         let sent = self.context.recorder.now();
         let answer = connection
@@ -108,8 +109,7 @@ impl Replica<'_> {
                 self.request(start, SMALL_FETCH),
                 self.context.recorder.timeout(ANSWER_WITHIN),
             )
-            .await;
-        let answer = answer.map_err(|error| error.to_string())?;
+            .await?;
         let data = fetched(answer, self.topic, self.partition.1)
             .map_err(|code| self.check_fetch_error(start, 0, ErrorCode(code)))?;
         Ok(self.end_in(&data, sent))
@@ -118,7 +118,7 @@ impl Replica<'_> {
     /// Checks and describes the error of a fetch at `offset`. `served_end` is the offset up to which the
     /// replica has returned records. Unless records may expire or be lost, the log has all offsets up to
     /// that one, so `OFFSET_OUT_OF_RANGE` fails the run: a real consumer would reset its position.
-    fn check_fetch_error(self, offset: i64, served_end: i64, code: ErrorCode) -> String {
+    fn check_fetch_error(self, offset: i64, served_end: i64, code: ErrorCode) -> Unmet {
         let recorder = &self.context.recorder;
         let may_lack_records = recorder.with_history(|history| {
             let (header, engine) = (&history.header, history.header.engine.as_ref());
@@ -130,7 +130,7 @@ impl Replica<'_> {
             let why = format!("{node} rejected offset {offset} of {topic}-{index} as out of range");
             recorder.record_broken("each replica accepts the offsets of its log", why);
         }
-        format!("at offset {offset}: {code}")
+        unmet!("at offset {offset}: {code}")
     }
 
     fn end_in(self, response: &PartitionData, sent: Micros) -> LogEnd {
@@ -194,7 +194,7 @@ impl ReplicaReadState {
             match self.advance(replica).await {
                 Ok(()) => deadline = Instant::now() + patience,
                 Err(why) => {
-                    self.last = why;
+                    self.last = why.to_string();
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
             }
@@ -204,7 +204,7 @@ impl ReplicaReadState {
     }
 
     /// Sends one fetch and records its log end. An error says why it returned no new records.
-    async fn advance(&mut self, replica: Replica<'_>) -> Result<(), String> {
+    async fn advance(&mut self, replica: Replica<'_>) -> Result<(), Unmet> {
         let from = self.found.end;
         let end = self.step(replica).await?;
         let high_watermark = end.end;
@@ -213,7 +213,7 @@ impl ReplicaReadState {
             replica.context.recorder.record(Event::LogEnd(end));
         }
         if self.found.end == from && from < self.found.goal {
-            return Err(format!(
+            return Err(unmet!(
                 "it serves records up to offset {from} only (high watermark {high_watermark})"
             ));
         }
@@ -221,7 +221,7 @@ impl ReplicaReadState {
     }
 
     /// Sends one fetch and adds its records to those found.
-    async fn step(&mut self, replica: Replica<'_>) -> Result<LogEnd, String> {
+    async fn step(&mut self, replica: Replica<'_>) -> Result<LogEnd, Unmet> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => dial(replica.context, replica.node).await?,
@@ -232,8 +232,7 @@ impl ReplicaReadState {
         let sent = replica.context.recorder.now();
         let answer = connection
             .call(request, replica.context.recorder.timeout(ANSWER_WITHIN))
-            .await;
-        let answer = answer.map_err(|error| error.to_string())?;
+            .await?;
         self.connection = Some(connection);
         let data = fetched(answer, replica.topic, replica.partition.1).map_err(|code| {
             self.out_of_range = ErrorCode(code) == ErrorCode::OFFSET_OUT_OF_RANGE;
@@ -267,16 +266,16 @@ fn append(all: &mut Records, more: &Records) {
     all.unexpected.extend(&more.unexpected);
 }
 
-async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, String> {
+async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, Unmet> {
     let addr = context.brokers.get(&node).copied();
-    let addr = addr.ok_or_else(|| format!("{node} is not a known broker"))?;
+    let addr = addr.ok_or_else(|| unmet!("{node} is not a known broker"))?;
     let dialled = Connection::open(addr, context.recorder.timeout(ANSWER_WITHIN)).await;
-    dialled.map_err(|error| error.to_string())
+    dialled.map_err(Unmet::from)
 }
 
 /// Checks that `leader` accepts writes: sends one record to partition 0 of a topic that is not in
 /// the history.
-pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> Result<(), String> {
+pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> Result<(), Unmet> {
     let value_header = ValueHeader {
         run: context.run,
         topic: topic_hash(topic),
@@ -298,14 +297,14 @@ pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> R
         context.recorder.timeout(ANSWER_WITHIN),
     );
     let connection = dial(context, leader).await;
-    let connection = connection.map_err(|error| format!("{leader}: {error}"))?;
+    let connection = connection.map_err(|error| unmet!("{leader}: {error}"))?;
     let answer = connection
         .call(request, context.recorder.timeout(ANSWER_WITHIN))
         .await;
-    let answer = answer.map_err(|error| format!("{leader}: {error}"))?;
+    let answer = answer.map_err(|error| unmet!("{leader}: {error}"))?;
     match produced(&answer, topic, 0) {
         Some((0, _)) => Ok(()),
-        Some((code, _)) => Err(format!("{leader}: {}", ErrorCode(code))),
-        None => Err(format!("the response of {leader} lacks the partition")),
+        Some((code, _)) => Err(unmet!("{leader}: {}", ErrorCode(code))),
+        None => Err(unmet!("the response of {leader} lacks the partition")),
     }
 }

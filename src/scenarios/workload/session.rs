@@ -24,6 +24,7 @@ use crate::client::group::offsets;
 use crate::client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
 use crate::model::NodeId;
 use crate::protocol::records::TransactionResult;
+use crate::scenarios::error::Unmet;
 use crate::scenarios::history::{
     AssignmentId, ClientId, Commit, CommitOutcome, CommittedOffset, Event, Micros, TopicPartition,
     Transaction, TransactionOutcome,
@@ -217,7 +218,7 @@ impl Session {
         &mut self,
         mut open: OpenTransaction,
         ending: Ending,
-    ) -> Result<(), String> {
+    ) -> Result<(), Unmet> {
         let position = (self.config.input.1, open.pending.entry.end);
         let (group, topic) = (
             group_of(&self.config.input_topic),
@@ -241,7 +242,7 @@ impl Session {
             self.cursor.position = self.position;
             self.generation += 1;
         }
-        open.failure.take().map_or(Ok(()), Err)
+        open.failure.take().map(Unmet::Observed).map_or(Ok(()), Err)
     }
 
     async fn end(&mut self, open: &mut OpenTransaction, result: TransactionResult) {

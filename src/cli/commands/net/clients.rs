@@ -94,7 +94,7 @@ impl ClientEnds {
     }
 }
 
-pub fn error_code(text: &str) -> Result<i16, String> {
+pub fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
     let wanted = text.to_uppercase();
     let known = || (-1..ERROR_CODES).filter_map(ErrorCode::of);
     let found = known().find(|code| code.name() == wanted || code.0.to_string() == wanted);
@@ -102,9 +102,14 @@ pub fn error_code(text: &str) -> Result<i16, String> {
         let names: Vec<String> = known().map(ErrorCode::name).collect();
         let similar =
             crate::cli::output::render::similar(&wanted, names.iter().map(String::as_str));
-        format!(
-            "expected a Kafka error such as {}",
-            similar.unwrap_or("NOT_ENOUGH_REPLICAS")
-        )
+        UnknownErrorCode {
+            example: similar.unwrap_or("NOT_ENOUGH_REPLICAS").to_owned(),
+        }
     })
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a Kafka error such as {example}")]
+pub struct UnknownErrorCode {
+    example: String,
 }

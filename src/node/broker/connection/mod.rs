@@ -58,7 +58,7 @@ pub trait FrameHandler: Send + Sync + 'static {
         client: SocketAddr,
         frame: Bytes,
         order: &mut AppendOrder,
-    ) -> Result<BoxFuture<'static, Reply>, String>;
+    ) -> Result<BoxFuture<'static, Reply>, CloseReason>;
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -280,8 +280,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         let reply = self
             .shared
             .service
-            .start(self.client, frame, &mut self.order)
-            .map_err(CloseReason::Rejected)?;
+            .start(self.client, frame, &mut self.order)?;
         self.has_valid_request = true;
         self.pipelining = pipelining;
         self.in_flight.push_back(InFlightRequest {

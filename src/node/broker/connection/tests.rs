@@ -86,9 +86,9 @@ impl FrameHandler for Echo {
         _client: SocketAddr,
         frame: Bytes,
         _order: &mut AppendOrder,
-    ) -> Result<BoxFuture<'static, Reply>, String> {
+    ) -> Result<BoxFuture<'static, Reply>, CloseReason> {
         match frame.first() {
-            Some(&GARBAGE) | None => Err("garbage".to_owned()),
+            Some(&GARBAGE) | None => Err(CloseReason::Rejected("garbage".to_owned())),
             Some(&FATAL) => Ok(async { Reply::Close("asked to".to_owned()) }.boxed()),
             Some(&SILENT) => Ok(async { Reply::Nothing }.boxed()),
             Some(&ECHO) => Ok(async move { answer(&frame) }.boxed()),

@@ -139,7 +139,7 @@ pub fn checked_value(kind: i8, name: &str, value: Option<&StrBytes>) -> Result<S
             ResponseError::InvalidConfig,
         ),
     };
-    checked.map_err(|message| ApiError::new(code, message))?;
+    checked.map_err(|error| ApiError::new(code, error.to_string()))?;
     Ok(value)
 }
 

@@ -246,7 +246,10 @@ impl Cluster {
             }
         }
         match step {
-            Step::Change(change) => group.change_members(&members, &change, term).await,
+            Step::Change(change) => {
+                let changed = group.change_members(&members, &change, term).await;
+                changed.map_err(|error| format!("the members were not changed: {error}"))
+            }
             Step::TransferLeadership => self.leave(group, &partition.target().replicas).await,
             Step::End if partition.reassignment.is_active() => {
                 self.end_move(group.id(), partition.reassignment.version)

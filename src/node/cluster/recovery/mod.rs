@@ -21,13 +21,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
+use super::requests::ReportReplicas;
 use crate::model::{BootId, GroupId, NodeId, defaults};
-use crate::node::link::{PeerMethod, PeerTable};
+use crate::node::link::PeerTable;
 use crate::node::metadata::MetadataImage;
 use crate::node::raft::{RaftGroup, RecoveryState, ReplicaNodes};
 use crate::node::retry::Retry;
@@ -55,7 +55,7 @@ const ACCEPT_LOSS: &str = "accept-loss";
 
 /// A node's reports about the groups that it was asked for.
 #[derive(Debug, Serialize, Deserialize)]
-struct NodeReplicas {
+pub struct NodeReplicas {
     boot: BootId,
     groups: BTreeMap<GroupId, GroupReport>,
 }
@@ -354,12 +354,10 @@ impl Recoverer {
     /// leader that has restarted since then may have lost entries that it had committed but not
     /// synced.
     async fn ask(&self, groups: &[Arc<RaftGroup>], peers: &PeerTable) -> Vec<NodeReplicas> {
-        let ids: Vec<GroupId> = groups.iter().map(|group| group.id()).collect();
+        let call = ReportReplicas(groups.iter().map(|group| group.id()).collect());
         let reports = self.cluster.spec.peers.iter().map(async |peer| {
-            let payload = Bytes::from(rmp_serde::to_vec(&ids).ok()?);
-            let method = PeerMethod::Repair;
-            let response = self.cluster.call(peer.id, method, payload, REPORT_TIMEOUT);
-            let reports: NodeReplicas = rmp_serde::from_slice(&response.await.ok()?).ok()?;
+            let reports = self.cluster.links.ask(peer.id, &call, REPORT_TIMEOUT);
+            let reports = reports.await.ok()?;
             let before = peers.peers.get(&peer.id).and_then(|peer| peer.boot);
             (before == Some(reports.boot)).then_some(reports)
         });
@@ -397,9 +395,7 @@ enum AcceptLoss {
 impl Cluster {
     /// Reports the state of this node's replicas to a peer that recovers replicas of the same
     /// groups. If this node leads a group, it also sends the peer all entries again.
-    pub async fn answer_recovery(&self, from: NodeId, payload: &Bytes) -> Result<Bytes, String> {
-        let ids: Vec<GroupId> =
-            rmp_serde::from_slice(payload).map_err(|error| error.to_string())?;
+    pub async fn answer_recovery(&self, from: NodeId, ids: Vec<GroupId>) -> NodeReplicas {
         let mut reports = BTreeMap::new();
         for id in ids {
             let group = self.groups.get(id);
@@ -414,11 +410,9 @@ impl Cluster {
             };
             reports.insert(id, report);
         }
-        let reports = NodeReplicas {
+        NodeReplicas {
             boot: self.boot,
             groups: reports,
-        };
-        let reports = rmp_serde::to_vec(&reports).map_err(|error| error.to_string())?;
-        Ok(reports.into())
+        }
     }
 }

@@ -26,7 +26,7 @@ async fn a_refusal_comes_in_the_peers_words() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let answer = nodes[0].call(2, Channel::Control, b"refuse").await;
-    let refused = LinkError::Refused(NodeId(2), "not today".to_owned());
+    let refused = LinkError::Refused(NodeId(2), PeerError::Starting);
     assert_eq!(answer, Err(refused));
 }
 

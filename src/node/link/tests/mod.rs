@@ -176,11 +176,11 @@ impl PeerHandler for RecordingHandler {
         method: PeerMethod,
         group: GroupId,
         payload: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
         let note = (from, method, group, payload.clone());
         self.requests.lock().unwrap().push(note);
         match &payload[..] {
-            b"refuse" => async { Err("not today".to_owned()) }.boxed(),
+            b"refuse" => async { Err(PeerError::Starting) }.boxed(),
             b"hang" => std::future::pending().boxed(),
             _ => async move {
                 Ok(Bytes::from(

@@ -1,11 +1,11 @@
 //! The thread that runs the compaction passes of a node, one after the other. So they need the memory
 //! of one pass, and delay neither the async threads nor acknowledgements.
 
+use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 
-use super::SharedProducers;
-use super::pass;
+use super::{SharedProducers, pass};
 use crate::node::storage::GroupLog;
 use crate::platform::lower_priority;
 
@@ -24,10 +24,10 @@ pub struct CompactionJob {
 
 /// Whether a pass has ended, and how.
 #[derive(Default)]
-pub struct JobState(OnceLock<Result<(), String>>);
+pub struct JobState(OnceLock<io::Result<()>>);
 
 impl JobState {
-    pub fn result(&self) -> Option<&Result<(), String>> {
+    pub fn result(&self) -> Option<&io::Result<()>> {
         self.0.get()
     }
 }
@@ -49,7 +49,7 @@ impl Drop for CompactionJob {
         let _ = self
             .state
             .0
-            .set(Err(String::from("the pass has no result")));
+            .set(Err(io::Error::other("the pass has no result")));
     }
 }
 
@@ -79,6 +79,6 @@ fn run(jobs: &Receiver<CompactionJob>) {
         if let Err(error) = &result {
             tracing::warn!(group = %job.log.id(), %error, "cannot compact a partition; will retry");
         }
-        let _ = job.state.0.set(result.map_err(|error| error.to_string()));
+        let _ = job.state.0.set(result);
     }
 }

@@ -17,16 +17,12 @@ use serde::de::DeserializeOwned;
 use super::types::{EntryData, SnapshotMeta, TypeConfig, Vote};
 use crate::model::MemberId;
 
+pub use crate::node::link::encode;
+
 /// Initial buffer size: enough for a message without entries.
 const MESSAGE_BYTES: usize = 128;
 /// Buffer size per entry, without the entry's data.
 const ENTRY_BYTES: usize = 64;
-
-pub fn encode(message: &impl Serialize) -> Bytes {
-    rmp_serde::to_vec(message)
-        .expect("a message is plain data")
-        .into()
-}
 
 pub fn encode_for(to: MemberId, request: &impl Serialize) -> Bytes {
     encode_with_data(to, request, &[])

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{AppendEntriesRequest, Precondition};
 use openraft::{ChangeMembers, EmptyNode, EntryPayload};
 
@@ -11,7 +12,7 @@ use super::recovery::NO_CANDIDATE;
 use super::{LogLoss, RaftGroup};
 use crate::model::{MemberId, NodeId};
 use crate::node::raft::types::{
-    self, CommittedLeaderId, Entry, LogId, RPC_TIMEOUT, StoredMembership, Vote,
+    self, CommittedLeaderId, Entry, LogId, RPC_TIMEOUT, StoredMembership, TypeConfig, Vote,
 };
 use crate::node::storage::LogPosition;
 
@@ -185,7 +186,7 @@ impl RaftGroup {
         members: &Members,
         change: &MembershipChange,
         term: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
         let ids = |members: &BTreeSet<MemberId>| -> BTreeSet<u64> {
             members.iter().map(|member| member.0).collect()
         };
@@ -204,11 +205,9 @@ impl RaftGroup {
                 last_membership_log_id: members.entry.map(types::log_id),
             },
         ];
-        let changed = self
-            .raft
+        self.raft
             .change_membership_if(request, false, preconditions)
-            .await;
-        changed.map_err(|error| format!("the members were not changed: {error}"))?;
+            .await?;
         tracing::info!(group = %self.id, ?change, "changed the members");
         Ok(())
     }

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::model::GroupId;
+use crate::node::link::{PeerError, encode};
 use crate::node::search::order::trim;
 use crate::node::search::request::FEW;
 use crate::node::search::{
@@ -205,7 +205,7 @@ fn found(
 
 impl NodeResponse {
     /// Encodes the response. If it is too large, encodes an error instead.
-    pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, String> {
+    pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, PeerError> {
         let mut responses = self.responses.iter().flatten();
         let is_small = responses.all(|response| match response {
             ShardResponse::Found(found) => found.aggregations.is_none() && found.hits.len() <= FEW,
@@ -213,16 +213,16 @@ impl NodeResponse {
             ShardResponse::FieldTypes(_) | ShardResponse::Stats(_) => true,
         });
         if is_small {
-            return encode(&self.responses);
+            return Ok(encode(&self.responses));
         }
         let encoded = search.light.run(until, move || Ok(self.limited()));
-        encoded.await.map_err(|error| error.to_string())?
+        encoded.await.map_err(PeerError::failed)
     }
 
-    fn limited(self) -> Result<Bytes, String> {
+    fn limited(self) -> Bytes {
         let mut buffer = LimitedBuffer(Vec::new());
         if rmp_serde::encode::write(&mut buffer, &self.responses).is_ok() {
-            return Ok(Bytes::from(buffer.0));
+            return Bytes::from(buffer.0);
         }
         let what = format!(
             "the response of a node is larger than {} MiB: request a smaller [size]",
@@ -251,15 +251,6 @@ impl io::Write for LimitedBuffer {
     }
 }
 
-pub fn encode<T: Serialize>(message: &T) -> Result<Bytes, String> {
-    let encoded = rmp_serde::to_vec(message);
-    encoded.map(Bytes::from).map_err(|error| error.to_string())
-}
-
-pub fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T, String> {
-    rmp_serde::from_slice(payload).map_err(|error| format!("invalid search message: {error}"))
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -267,6 +258,7 @@ mod tests {
 
     use super::*;
     use crate::model::TopicId;
+    use crate::node::link::decode;
     use crate::node::search::results::{Hit, SerializedAggregations};
     use crate::node::search::{FieldType, Query, Scalar, SortCriterion, SortKey};
 
@@ -292,7 +284,7 @@ mod tests {
     #[test]
     fn a_question_survives_the_link() {
         let sent = ask();
-        let got: NodeRequest = decode(&encode(&sent).unwrap()).unwrap();
+        let got: NodeRequest = decode(&encode(&sent)).unwrap();
         assert_eq!(got.groups, sent.groups);
         assert_eq!(got.within, sent.within);
         let (ShardRequest::Find(got), ShardRequest::Find(sent)) = (got.request, sent.request)
@@ -324,7 +316,7 @@ mod tests {
             Ok(ShardResponse::Found(found)),
             Err(SearchError::Invalid(String::from("why"))),
         ];
-        let got: ShardResponses = decode(&encode(&sent).unwrap()).unwrap();
+        let got: ShardResponses = decode(&encode(&sent)).unwrap();
         let packed = |part: &Result<ShardResponse, SearchError>| match part {
             Ok(ShardResponse::Found(found)) => found.aggregations.clone(),
             _ => None,
@@ -352,7 +344,7 @@ mod tests {
             responses: vec![Ok(ShardResponse::Found(found)), Err(SearchError::NotLeader)],
             _permit: None,
         };
-        let got: ShardResponses = decode(&response.limited().unwrap()).unwrap();
+        let got: ShardResponses = decode(&response.limited()).unwrap();
         assert!(matches!(&got[0], Err(SearchError::TooMuch(why)) if why.contains("4 MiB")));
         assert!(matches!(&got[1], Err(SearchError::NotLeader)));
     }

@@ -15,15 +15,16 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 
-pub use self::message::ShardRequest;
 use self::message::{NodeRequest, ShardResponse, ShardResponses};
 use super::{
     Document, DocumentsRequest, FieldTypes, IndexStats, PartitionHits, Search, SearchError,
     SearchQuery,
 };
 use crate::model::{GroupId, NodeId};
-use crate::node::link::{Channel, LinkError, PeerMethod};
+use crate::node::link::{self, Channel, LinkError, PeerError, PeerMethod};
 use crate::node::metadata::TopicImage;
+
+pub use self::message::ShardRequest;
 
 /// Maximum time to wait for new leaders before the second attempt.
 const LEADER_WAIT: Duration = Duration::from_millis(500);
@@ -282,7 +283,7 @@ impl Search {
             Ok(request.run(self).await.responses)
         } else {
             tokio::select! {
-                responses = self.call(node, request) => responses,
+                responses = self.call(node, request) => responses.map_err(|error| error.to_string()),
                 () = self.wait_for(is_deposed) => Err(String::from("it lost its leadership")),
             }
         };
@@ -302,26 +303,27 @@ impl Search {
         groups.map(|_| Err(unreached.clone())).collect()
     }
 
-    async fn call(&self, node: NodeId, request: &NodeRequest) -> Result<ShardResponses, String> {
+    async fn call(&self, node: NodeId, request: &NodeRequest) -> Result<ShardResponses, LinkError> {
         let response = self.cluster.links().call(
             node,
             Channel::Bulk,
             PeerMethod::Search,
             GroupId::METADATA,
-            message::encode(request)?,
+            link::encode(request),
             request.within,
         );
-        match response.await {
-            Ok(response) if response.len() <= SMALL => message::decode(&response),
-            Ok(response) => {
-                let until = Instant::now() + request.within;
-                let decode = move || Ok(message::decode(&response));
-                let decoded = self.light.run(until, decode).await;
-                decoded.map_err(|error| error.to_string())?
-            }
-            Err(LinkError::Refused(_, reason)) => Err(reason),
-            Err(error) => Err(error.to_string()),
-        }
+        let response = response.await?;
+        let decoded = if response.len() <= SMALL {
+            link::decode(&response)
+        } else {
+            let until = Instant::now() + request.within;
+            let decoded = self
+                .light
+                .run(until, move || Ok(link::decode(&response)))
+                .await;
+            decoded.map_err(PeerError::failed).flatten()
+        };
+        decoded.map_err(|error| LinkError::Refused(node, error))
     }
 }
 
@@ -353,8 +355,8 @@ fn add_to_page(bytes: &mut usize, documents: &[Document]) -> Result<(), SearchEr
 
 impl Search {
     /// Handles a search request from a peer.
-    pub async fn answer(self, payload: Bytes) -> Result<Bytes, String> {
-        let request: NodeRequest = message::decode(&payload)?;
+    pub async fn answer(self, payload: Bytes) -> Result<Bytes, PeerError> {
+        let request: NodeRequest = link::decode(&payload)?;
         let response = request.run(&self).await;
         response.encoded(&self, Instant::now() + WRITE_WITHIN).await
     }

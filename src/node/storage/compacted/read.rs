@@ -5,7 +5,6 @@ use std::io;
 use std::ops::Range;
 
 use crate::node::storage::batches;
-use crate::node::storage::damaged;
 use crate::node::storage::entries::{BatchCollector, ConsecutiveEntries, EntryBytes};
 use crate::node::storage::index_row::IndexRow;
 use crate::node::storage::read::Reader;
@@ -71,7 +70,7 @@ impl Reader<'_> {
     fn headers(&self, segment: &Segment, rows: Vec<IndexRow>) -> io::Result<Vec<BatchHeader>> {
         let pieces = self.blocks(segment, rows)?.data();
         let batches = pieces.iter().flat_map(|piece| batches::walk(piece));
-        let headers = batches.map(|batch| batch.map(|batch| batch.header).map_err(damaged));
+        let headers = batches.map(|batch| batch.map(|batch| batch.header));
         headers.collect()
     }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{RETENTION_MS, Removal};
 use crate::protocol::records::Record;
+use crate::scenarios::error::{Unmet, unmet};
 
 /// What a replica has returned.
 #[derive(Debug, Default)]
@@ -39,14 +40,14 @@ impl AckedRecords {
 
     /// Checks that the replica has each acked record that nothing may have removed. Returns the number of
     /// removed records.
-    pub fn check(&self, log: &ReplicaLog, removal: Removal) -> Result<usize, String> {
+    pub fn check(&self, log: &ReplicaLog, removal: Removal) -> Result<usize, Unmet> {
         let mut values = BTreeSet::new();
         if let Some(copy) = log
             .records
             .values()
             .find(|record| record.value.is_some() && !values.insert(&record.value))
         {
-            return Err(format!(
+            return Err(unmet!(
                 "offset {} repeats a record that was sent once",
                 copy.offset
             ));
@@ -56,14 +57,14 @@ impl AckedRecords {
             match log.records.get(offset) {
                 Some(found) if found == acked => {}
                 Some(_) => {
-                    return Err(format!(
+                    return Err(unmet!(
                         "offset {offset} has another record than the acked one"
                     ));
                 }
                 None if self.may_lack(acked, log, removal) => {
                     removed += usize::from(!(log.own_start..log.start).contains(offset));
                 }
-                None => return Err(format!("the acked record at offset {offset} is lost")),
+                None => return Err(unmet!("the acked record at offset {offset} is lost")),
             }
         }
         Ok(removed)

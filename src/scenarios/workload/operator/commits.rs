@@ -46,10 +46,8 @@ impl Operator {
             limit,
             async || {
                 let broker = Admin::connect(self.context.brokers[&node], self.timeout()).await;
-                let broker = broker.map_err(|why| why.to_string())?;
-                self.replace_topic(&broker)
-                    .await
-                    .map_err(|why| why.to_string())
+                let broker = broker.map_err(Unmet::observed)?;
+                self.replace_topic(&broker).await.map_err(Unmet::observed)
             },
         )
         .await?;
@@ -76,9 +74,7 @@ impl Operator {
         for group in 0..GROUPS {
             let what = format!("group {} commits an offset", self.group_id(group));
             until(&what, limit, async || {
-                self.check_and_commit(group)
-                    .await
-                    .map_err(|why| why.to_string())
+                self.check_and_commit(group).await.map_err(Unmet::observed)
             })
             .await?;
         }

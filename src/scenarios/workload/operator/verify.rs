@@ -12,7 +12,7 @@ use crate::client::consumer::{Position, fetch};
 use crate::client::producer::now_ms;
 use crate::model::NodeId;
 use crate::protocol::records::TransactionResult;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
 
 const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
@@ -23,13 +23,13 @@ impl Operator {
         self.timeout = ANSWER_WITHIN;
         let what = format!("{} accepts records", self.topic);
         until(&what, limit, async || {
-            self.write_to_all().await.map_err(|why| why.to_string())
+            self.write_to_all().await.map_err(Unmet::observed)
         })
         .await?;
         if self.removal == Removal::DeleteTopic {
             let what = format!("a transaction on {} commits", self.topic);
             until(&what, limit, async || {
-                self.commit().await.map_err(|why| why.to_string())
+                self.commit().await.map_err(Unmet::observed)
             })
             .await?;
             self.verify_groups(limit).await?;
@@ -42,21 +42,21 @@ impl Operator {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);
             until(&what, limit, async || {
-                self.shrink().await.map_err(|why| why.to_string())
+                self.shrink().await.map_err(Unmet::observed)
             })
             .await?;
             return self.verify(limit).await;
         }
         let what = format!("each replica of {} removes a record", self.topic);
         until(&what, limit, async || {
-            let all_have_removed = self.compare(limit).await.map_err(|late| late.to_string())?;
+            let all_have_removed = self.compare(limit).await.map_err(Unmet::observed)?;
             if all_have_removed {
                 return Ok(());
             }
             for _ in 0..KEYS {
-                self.operate().await.map_err(|why| why.to_string())?;
+                self.operate().await.map_err(Unmet::observed)?;
             }
-            Err(String::from("a replica has all records"))
+            Err(unmet!("a replica has all records"))
         })
         .await
     }
@@ -83,11 +83,7 @@ impl Operator {
         for (partition, acked) in (0..).zip(&self.partitions) {
             for node in self.context.brokers.keys() {
                 let replica = format!("{}-{partition} on {node}", self.topic);
-                let read = async || {
-                    self.read(*node, partition)
-                        .await
-                        .map_err(|why| why.to_string())
-                };
+                let read = async || self.read(*node, partition).await.map_err(Unmet::observed);
                 let log = until(&format!("{replica} is complete"), limit, read).await?;
                 match self
                     .check_were_sent(&log)
@@ -105,7 +101,7 @@ impl Operator {
     }
 
     /// The value of a record is the number of its write.
-    fn check_were_sent(&self, log: &ReplicaLog) -> Result<(), String> {
+    fn check_were_sent(&self, log: &ReplicaLog) -> Result<(), Unmet> {
         let was_sent = |value: &Bytes| {
             String::from_utf8_lossy(value)
                 .parse()
@@ -114,7 +110,7 @@ impl Operator {
         let mut records = log.records.values();
         let invented = records.find(|record| !record.value.as_ref().is_none_or(was_sent));
         invented.map_or(Ok(()), |record| {
-            Err(format!(
+            Err(unmet!(
                 "offset {} has a record that was never sent",
                 record.offset
             ))

@@ -199,7 +199,7 @@ fn checked_configs(topic: &CreatableTopic) -> Result<BTreeMap<String, String>, A
             return Err(ApiError::new(ResponseError::InvalidConfig, message));
         };
         configs::check_topic_config(&config.name, value)
-            .map_err(|message| ApiError::new(ResponseError::InvalidConfig, message))?;
+            .map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string()))?;
         checked.insert(config.name.to_string(), value.to_string());
     }
     Ok(checked)

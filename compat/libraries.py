@@ -1,4 +1,4 @@
-"""Runs the tests of the libraries in ../clients, each with its ecosystem's own runner."""
+"""Runs the tests of the libraries in ../libraries, each with its ecosystem's own runner."""
 
 import os
 import shutil
@@ -7,7 +7,7 @@ from functools import partial
 
 from registries import HERE, INSTALLED, need, npm, pypi, run
 
-CLIENTS = HERE.parent / "clients"
+LIBRARIES = HERE.parent / "libraries"
 QUICK = "python|node"
 
 
@@ -43,7 +43,7 @@ def rust():
 def test(binary, library):
     """`library` is named after its folder. It installs what the tests need and returns their command."""
     binary = os.path.abspath(shutil.which(binary) or binary)
-    run("env", f"CHRONIK_BIN={binary}", *library(), cwd=CLIENTS / library.__name__)
+    run("env", f"CHRONIK_BIN={binary}", *library(), cwd=LIBRARIES / library.__name__)
 
 
 def cases(binary):

@@ -15,7 +15,7 @@ use super::error::{CallError, ClientError};
 
 /// If a broker has not answered after this time, the next one is asked too. Most answer earlier.
 const SLOW: Duration = Duration::from_millis(100);
-const LISTED_WITHIN: Duration = Duration::from_secs(3);
+const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
@@ -99,13 +99,13 @@ async fn view_of(addr: SocketAddr, timeout: Duration) -> Result<(Admin, ClusterV
     within(addr, timeout, asking).await
 }
 
-/// Waits until the brokers that answer list a new topic, for at most [`LISTED_WITHIN`]. Apache Kafka
+/// Waits until the brokers that answer list a new topic, for at most [`LISTING_TIMEOUT`]. Apache Kafka
 /// confirms the creation before its brokers know the topic.
 pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
     let lacks = |view: ClusterView| view.topic(topic).is_none_or(|it| it.error.is_some());
     let listed = brokers.iter().map(async |addr| {
         let mut polls = tokio::time::interval(SLOW);
-        while metadata(*addr, Some(&[topic]), LISTED_WITHIN)
+        while metadata(*addr, Some(&[topic]), LISTING_TIMEOUT)
             .await
             .is_ok_and(lacks)
         {
@@ -113,7 +113,7 @@ pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
         }
     });
     // The topic exists, even if an isolated broker does not list it.
-    drop(tokio::time::timeout(LISTED_WITHIN, futures::future::join_all(listed)).await);
+    drop(tokio::time::timeout(LISTING_TIMEOUT, futures::future::join_all(listed)).await);
 }
 
 /// Connects to the controller, which creates and deletes topics.

@@ -3,7 +3,7 @@
 //! They exist only in builds with the feature `planted-bugs`, where `--set bug=NAME` enables one.
 //! Other builds have neither the setting nor the hooks in `node::planted_bugs` that make a node
 //! misbehave. A bug violates an invariant and does nothing else: the node does not exit or hang.
-//! `tests/it/table.rs` names the invariant that each bug violates, and runs the bug in the
+//! `tests/it/planted_bugs.rs` names the invariant that each bug violates, and runs the bug in the
 //! scenarios that must detect it.
 
 use clap::ValueEnum;

@@ -79,7 +79,7 @@ pub const TICK_EVERY: Duration = Duration::from_secs(1);
 /// A node is fenced after this many ticks without the metadata leader. An election or a transfer ends earlier.
 pub const FENCE_AFTER_TICKS: u32 = 4;
 /// A node is fenced within this time after it has lost the metadata leader.
-pub const FENCED_WITHIN: Duration = TICK_EVERY.saturating_mul(FENCE_AFTER_TICKS + 1);
+pub const FENCING_TIMEOUT: Duration = TICK_EVERY.saturating_mul(FENCE_AFTER_TICKS + 1);
 /// After the failure of a leader, each further candidate campaigns this much later than the one
 /// before.
 pub const NEXT_CANDIDATE: Duration = Duration::from_millis(100);
@@ -132,7 +132,7 @@ pub const ORPHAN_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 pub const ORPHAN_RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// A cluster of our own nodes must make progress within this time whenever a quorum can communicate.
-pub const PROGRESS_WITHIN: Duration = Duration::from_secs(10);
+pub const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Each time limit that an engine file does not set: the default request timeout of Kafka's clients.
 pub const ENGINE_LIMIT: Duration = Duration::from_secs(30);
 /// Default of `[limits] request`. On two busy cores, Apache Kafka answered one in fourteen requests within

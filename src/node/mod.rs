@@ -38,7 +38,7 @@ use crate::model::{NodeExit, NodeReport, NodeSpec};
 pub use self::storage::fuzz::damage_and_recover;
 
 /// Upper limit for a node's worker threads. More threads would only wake each other more often.
-const MOST_WORKERS: usize = 4;
+const MAX_WORKERS: usize = 4;
 
 /// Runs one node until it is asked to stop, and returns its exit status. Call it on the main thread
 /// before any other thread exists: it asks Linux to kill this process when the parent exits, and
@@ -79,7 +79,7 @@ fn runtime(spec: &NodeSpec) -> std::io::Result<tokio::runtime::Runtime> {
         0 | 1 => tokio::runtime::Builder::new_current_thread(),
         share => {
             let mut threads = tokio::runtime::Builder::new_multi_thread();
-            threads.worker_threads(share.min(MOST_WORKERS));
+            threads.worker_threads(share.min(MAX_WORKERS));
             threads
         }
     };

@@ -22,15 +22,15 @@ use crate::client::{CallError, http, leaderless};
 use crate::model::{NodeId, NodePorts, NodeStatus};
 
 /// Timeout of one request of a probe.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two requests of a probe.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// Timeout of the requests for the command `status`, in case a node hangs.
-const STATUS_WITHIN: Duration = Duration::from_millis(500);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The children of an engine's command are killed after it, and need this long to close their ports.
-const CLOSED_WITHIN: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which the kernel refuses a connection to a closed port, also on a busy machine.
-const REFUSED_WITHIN: Duration = Duration::from_millis(250);
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Sends Metadata requests to a node until it lists `required` brokers.
 pub async fn brokers(
@@ -57,7 +57,7 @@ pub async fn health(
 ) {
     let address = loopback(ports.metrics.expect("our own node has this port"));
     repeat(process_id, events, || async move {
-        let reason = match http::get(address, "/health/ready", ANSWER_WITHIN).await {
+        let reason = match http::get(address, "/health/ready", ANSWER_TIMEOUT).await {
             Ok((200, _)) => return (NodeEvent::Healthy, true),
             Ok((_, body)) => String::from_utf8_lossy(&body).trim().to_owned(),
             Err(error) => error.to_string(),
@@ -85,7 +85,7 @@ async fn repeat<F: Future<Output = (NodeEvent, bool)>>(
 
 /// The Metadata response of the broker on `port` for these topics.
 pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, CallError> {
-    metadata_within(port, topics, ANSWER_WITHIN).await
+    metadata_within(port, topics, ANSWER_TIMEOUT).await
 }
 
 /// [`metadata`] with another timeout for each request.
@@ -112,7 +112,7 @@ pub async fn fill_in(status: &mut ClusterStatus) {
     status.retries = answers.into_iter().flat_map(|node| node.retries).collect();
     let ready = status.nodes.iter().filter(|node| node.is_ready());
     let brokers: Vec<SocketAddr> = ready.map(|node| loopback(node.ports.kafka)).collect();
-    status.leaderless_partitions = leaderless(&brokers, None, STATUS_WITHIN).await;
+    status.leaderless_partitions = leaderless(&brokers, None, STATUS_TIMEOUT).await;
 }
 
 /// What the running nodes report, except those that do not answer in time.
@@ -120,7 +120,7 @@ pub async fn node_statuses(status: &ClusterStatus) -> Vec<NodeStatus> {
     let running = status.nodes.iter();
     let running = running.filter(|node| node.pid.is_some() && node.state != NodeState::Paused);
     let requests = running.map(async |node| {
-        let connection = StatusConnection::open(status.status_port(node), STATUS_WITHIN);
+        let connection = StatusConnection::open(status.status_port(node), STATUS_TIMEOUT);
         connection.await?.get(node.id).await
     });
     join_all(requests).await.into_iter().flatten().collect()
@@ -151,7 +151,7 @@ pub fn loopback(port: u16) -> SocketAddr {
 
 /// Whether a process listens on a loopback port. The kernel answers at once, unless the backlog is full.
 pub fn is_listening(port: u16) -> bool {
-    match std::net::TcpStream::connect_timeout(&loopback(port), REFUSED_WITHIN) {
+    match std::net::TcpStream::connect_timeout(&loopback(port), REFUSAL_TIMEOUT) {
         Ok(_connection) => true,
         Err(error) => error.kind() == std::io::ErrorKind::TimedOut,
     }
@@ -164,7 +164,7 @@ pub async fn wait_until_ports_close(
     cluster: &str,
     exited: impl Fn() -> BTreeMap<NodeId, u16>,
 ) -> Result<(), ControlError> {
-    let deadline = Instant::now() + CLOSED_WITHIN;
+    let deadline = Instant::now() + CLOSE_TIMEOUT;
     while let Some((node, port)) = exited().into_iter().find(|(_, port)| is_listening(*port)) {
         if Instant::now() > deadline {
             let message =

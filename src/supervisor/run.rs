@@ -22,7 +22,7 @@ use super::control::server::ControlSocket;
 use super::handle::profile::register_profiles;
 use super::process::spawn::{Spawner, assert_main_thread};
 use super::process::termination_signals::TerminationSignals;
-use super::relay::clients::ClientRelays;
+use super::relay::kafka::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::error::StartError;
 use super::startup::prepare::{PreparedCluster, prepare, remove_if_new, take};

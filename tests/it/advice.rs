@@ -6,7 +6,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::user::{User, base, talk};
+use crate::support::user::{User, base, describe_output};
 
 /// The arguments of the command in a hint.
 fn typed(hint: &str) -> Vec<&str> {
@@ -234,7 +234,7 @@ fn the_only_running_cluster_is_used_unless_there_is_a_dev() {
     user.up(&["--cluster", "orders"]);
     let said = |words: &[&str]| {
         let output = user.run(words);
-        assert!(output.status.success(), "{}", talk(&output));
+        assert!(output.status.success(), "{}", describe_output(&output));
         String::from_utf8(output.stderr).unwrap()
     };
     let using = "using cluster orders, the only one that is running\n";

@@ -8,8 +8,8 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 use crate::{consume, produce};
 
 const ORDERS: (&str, u32) = ("orders", 0);
@@ -34,7 +34,7 @@ async fn new_partitions_can_be_used_at_once_and_outlive_a_restart() {
     cluster.down().await;
     cluster.up_again().await;
     assert_eq!(consume::all(&cluster, "orders", 4).await.len(), NODES.len());
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -100,7 +100,7 @@ async fn configs_of_all_brokers_apply_to_topics_and_outlive_a_restart() {
     produced(too_large()).await;
     assert_eq!(limit_messages(&cluster, None).await, 0);
     produced(Ok(0)).await;
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 #[tokio::test]

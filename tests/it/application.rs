@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::user::{User, gone_within, pids};
+use crate::support::user::{User, gone_within, pids};
 
 fn run(user: &User, options: &str, script: &str) -> (i32, Value) {
     let mut words = vec!["run", "--json"];

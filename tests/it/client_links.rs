@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::user::User;
-use crate::wait::until;
+use crate::support::user::User;
+use crate::support::wait::until;
 
 const WITHIN: Duration = Duration::from_secs(20);
 

@@ -17,9 +17,9 @@ use chronik_dev::client::producer::{
 use chronik_dev::model::NodeId;
 use chronik_dev::protocol::records::Record;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::tell::tell;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::output::print_line;
+use crate::support::wait::until;
 
 const ACCOUNTS: (&str, u32) = ("accounts", 0);
 const KEYS: u64 = 1000;
@@ -166,7 +166,7 @@ async fn a_million_updates_leave_one_record_per_key() {
     };
     let (reads, ()) = tokio::join!(read_on(&cluster, &done), write);
     let seconds = began.elapsed().as_secs_f64();
-    tell(&format!(
+    print_line(&format!(
         "{UPDATES} updates and {reads} reads in {seconds:.1} s"
     ));
     // Seals the last segment, so that its records are compacted, too.
@@ -202,5 +202,5 @@ async fn a_million_updates_leave_one_record_per_key() {
             .log(wiped)
             .contains("copied the leader's compacted segments")
     );
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }

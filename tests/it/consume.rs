@@ -7,7 +7,7 @@ use chronik_dev::client::consumer::{
 };
 use chronik_dev::protocol::records::Record;
 
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 
 /// Timeout for offsets and for each fetch.
 const WITHIN: Duration = Duration::from_secs(30);

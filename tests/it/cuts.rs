@@ -12,17 +12,17 @@ use chronik_dev::client::http;
 use chronik_dev::model::NodeId;
 use futures::stream::{FuturesUnordered, StreamExt};
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::load::Loaded;
-use crate::tell::tell;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::load::Loaded;
+use crate::support::output::print_line;
+use crate::support::wait::until;
 use crate::{offsets, produce};
 
 const PARTITIONS: u32 = 3;
 /// Time limit for a partition to accept records again after the links changed.
-const SERVES_WITHIN: Duration = Duration::from_secs(5);
+const SERVING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for clients of an isolated node to continue with the other nodes.
-const GOES_ON_WITHIN: Duration = Duration::from_secs(4);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout of one attempt on one node. A leader that cannot commit does not respond.
 const ATTEMPT: Duration = Duration::from_millis(600);
 
@@ -91,9 +91,9 @@ async fn two_nodes_that_reach_each_other_serve_every_partition() {
         slowest = slowest.max((began.elapsed(), cuts));
     }
     let (took, cuts) = slowest;
-    tell(&format!("the slowest cuts {cuts:?} took {took:?}"));
-    assert!(took < SERVES_WITHIN, "{cuts:?} took {took:?}");
-    cluster.nobody_panicked();
+    print_line(&format!("the slowest cuts {cuts:?} took {took:?}"));
+    assert!(took < SERVING_TIMEOUT, "{cuts:?} took {took:?}");
+    cluster.assert_no_panic();
 }
 
 async fn is_ready(cluster: &Cluster, node: NodeId) -> Result<bool, String> {
@@ -170,13 +170,13 @@ async fn a_coordinator_without_a_majority_answers_no_committed_offsets() {
     .await;
 }
 
-/// Runs a command that must succeed within [`GOES_ON_WITHIN`].
+/// Runs a command that must succeed within [`FAILOVER_TIMEOUT`].
 async fn goes_on(cluster: &Cluster, words: &str) {
     let began = Instant::now();
     cluster.run(words).await;
     let took = began.elapsed();
-    tell(&format!("{words}: {took:?}"));
-    assert!(took < GOES_ON_WITHIN, "{words} took {took:?}");
+    print_line(&format!("{words}: {took:?}"));
+    assert!(took < FAILOVER_TIMEOUT, "{words} took {took:?}");
 }
 
 #[tokio::test]
@@ -214,7 +214,7 @@ async fn an_isolated_node_sends_clients_to_the_others() {
         .await;
     orders.say_gap("isolated");
     let gap = orders.last_gap();
-    assert!(gap < GOES_ON_WITHIN, "a producer got no ack for {gap:?}");
+    assert!(gap < FAILOVER_TIMEOUT, "a producer got no ack for {gap:?}");
 }
 
 #[tokio::test]
@@ -264,7 +264,7 @@ async fn a_partition_without_a_leader_is_named() {
     ] {
         let began = Instant::now();
         let ran = cluster.try_run(words).await;
-        tell(&format!("{words}: {:?}", began.elapsed()));
+        print_line(&format!("{words}: {:?}", began.elapsed()));
         assert_eq!(ran.code, Some(code), "{ran}");
         assert!(ran.to_string().contains(&wanted), "{ran}");
     }

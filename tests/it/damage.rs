@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use chronik_dev::model::NodeId;
 
-use crate::cluster::{Cluster, Data, SOON, others};
-use crate::load::Loaded;
 use crate::produce;
-use crate::tell::tell;
+use crate::support::cluster::{Cluster, Data, SOON, others};
+use crate::support::load::Loaded;
+use crate::support::output::print_line;
 
 /// How the follower is stopped.
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +63,7 @@ fn is_reported(cluster: &Cluster, damaged: NodeId, said_before: usize) {
         reported.is_some(),
         "{damaged} does not report the damage: {log}"
     );
-    tell(&format!("{damaged} says: {}", reported.unwrap_or_default()));
+    print_line(&format!("{damaged} says: {}", reported.unwrap_or_default()));
 }
 
 async fn flipped(end: End, word: &str) {
@@ -80,7 +80,7 @@ async fn flipped(end: End, word: &str) {
     // Far before the log end, so that recovery cannot mistake it for a torn tail.
     let record = orders.value(50);
     let path = flip(&files(Path::new(&view.data_dir), word), &record);
-    tell(&format!("flipped a bit in {}", path.display()));
+    print_line(&format!("flipped a bit in {}", path.display()));
     let said_before = cluster.log(damaged).len();
     orders
         .during(async {

@@ -15,9 +15,9 @@ use kafka_protocol::messages::delete_records_request::{
 use kafka_protocol::messages::{DeleteRecordsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::produce;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 
 const ORDERS: (&str, u32) = ("orders", 0);
 const RECORDS: i64 = 10;
@@ -127,7 +127,7 @@ async fn deleted_records_stay_deleted() {
     starts_at(&cluster, leader, RECORDS).await;
     let put = produce::one(cluster.kafka(leader), ORDERS, b"value", SOON).await;
     assert_eq!(put, Ok(RECORDS));
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 #[tokio::test]

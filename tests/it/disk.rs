@@ -8,14 +8,14 @@ use std::time::Instant;
 use chronik_dev::model::{NodeId, NodeStatus};
 
 #[cfg(feature = "planted-bugs")]
-use crate::cluster::NODES;
-use crate::cluster::{Cluster, Data, others};
-use crate::load::Loaded;
-use crate::tell::tell;
-use crate::wait::until;
+use crate::support::cluster::NODES;
+use crate::support::cluster::{Cluster, Data, others};
+use crate::support::load::Loaded;
+use crate::support::output::print_line;
+use crate::support::wait::until;
 
 /// Time limit from the removal of the quota until all replicas are in sync.
-const RECOVERED_WITHIN_S: u64 = 10;
+const RECOVERY_TIMEOUT_S: u64 = 10;
 
 async fn status_of(cluster: &Cluster, node: NodeId) -> NodeStatus {
     until("the node's status", async || {
@@ -57,8 +57,8 @@ async fn a_full_node_lives_on_and_recovers() {
     });
     let took = Box::pin(load).await;
     orders.say_gap("a full disk");
-    tell(&format!("in sync {took:?} after the quota was removed"));
-    assert!(took.as_secs() < RECOVERED_WITHIN_S, "{took:?}");
+    print_line(&format!("in sync {took:?} after the quota was removed"));
+    assert!(took.as_secs() < RECOVERY_TIMEOUT_S, "{took:?}");
     let now = status_of(&cluster, full).await;
     assert_eq!((now.boot, now.disk_full), (boot, false), "it never exited");
     orders.judge().await;
@@ -71,7 +71,7 @@ async fn a_cold_read_deposes_nobody() {
     use chronik_dev::client::Connection;
     use chronik_dev::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 
-    use crate::terms::terms;
+    use crate::support::terms::terms;
 
     const RECORDS: usize = 150;
     let cluster = Cluster::up(Data::Kept).await;
@@ -113,7 +113,7 @@ async fn a_cold_read_deposes_nobody() {
     };
     let records = answer.responses[0].partitions[0].records.as_ref();
     let bytes = records.map_or(0, bytes::Bytes::len);
-    tell(&format!("{bytes} old bytes took {:?}", since.elapsed()));
+    print_line(&format!("{bytes} old bytes took {:?}", since.elapsed()));
     assert!(bytes > 0, "no record was returned");
     assert!(
         since.elapsed() > Duration::from_millis(300),

@@ -6,8 +6,8 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 
 const ELECTION_NOT_NEEDED: i16 = 84;
 const PREFERRED_LEADER_NOT_AVAILABLE: i16 = 80;

@@ -8,8 +8,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::user::{User, base, gone_within, pids, talk};
-use crate::wait::until;
+use crate::support::user::{User, base, describe_output, gone_within, pids};
+use crate::support::wait::until;
 
 /// Accepts only the command line of chronik-server, and keeps what it was given.
 const SERVER: &str = r#"#!/bin/sh
@@ -196,7 +196,7 @@ fn an_engine_file_limits_the_nodes_and_names_its_open_ports() {
         2,
         "at most --nodes 1",
     );
-    let said = talk(&user.run(&up));
+    let said = describe_output(&user.run(&up));
     assert!(
         said.contains("STARTED cluster=dev nodes=0 leader=unknown"),
         "{said}"
@@ -234,9 +234,9 @@ fn scenarios_that_need_three_nodes_are_not_run_on_one() {
         "1",
     ]);
     assert!(
-        output.status.code() == Some(2) && !talk(&output).contains("PASS"),
+        output.status.code() == Some(2) && !describe_output(&output).contains("PASS"),
         "{}",
-        talk(&output)
+        describe_output(&output)
     );
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::user::{Foreground, User, base, gone_within, talk};
+use crate::support::user::{Foreground, User, base, describe_output, gone_within};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -21,7 +21,7 @@ fn run_works_without_a_home_that_can_be_written() {
         .env("HOME", "/dev/null")
         .output()
         .unwrap();
-    assert!(output.status.success(), "{}", talk(&output));
+    assert!(output.status.success(), "{}", describe_output(&output));
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn without_a_home_no_cluster_is_stored_where_others_can_write() {
             .env_remove("HOME")
             .env("TMPDIR", temp.path());
         let output = command.output().unwrap();
-        assert!(output.status.success(), "{}", talk(&output));
+        assert!(output.status.success(), "{}", describe_output(&output));
     }
     assert!(!shared.join("clusters/dev").exists());
 }
@@ -55,7 +55,7 @@ fn a_stored_command_that_others_may_have_changed_is_not_run() {
     for file in std::fs::read_dir(user.cluster()).unwrap() {
         std::fs::set_permissions(file.unwrap().path(), PermissionsExt::from_mode(0o777)).unwrap();
     }
-    let said = talk(&user.run(&up));
+    let said = describe_output(&user.run(&up));
     assert!(
         said.contains("another user owns it or may change it"),
         "{said}"
@@ -72,7 +72,7 @@ fn a_directory_that_cannot_be_written_is_named() {
                 .env(variable, "/dev/null/here")
                 .output()
                 .unwrap();
-            let said = talk(&output);
+            let said = describe_output(&output);
             assert!(
                 said.starts_with("exit Some(5)")
                     && said.contains("/dev/null/here")
@@ -91,7 +91,7 @@ fn a_failed_run_keeps_its_logs_and_nothing_else() {
         &["run", "--", "false"][..],
         &["run", "--engine", &dying, "--", "true"],
     ] {
-        let said = talk(&user.run(words));
+        let said = describe_output(&user.run(words));
         let (_, rest) = said
             .split_once("logs are kept in ")
             .unwrap_or_else(|| panic!("{said}"));
@@ -113,7 +113,7 @@ fn a_command_that_stops_its_cluster_gets_no_other_one_and_leaves_logs_only_if_it
         let script = format!(
             "chronik-dev run --nodes 1 -- sh -c '{script}' && echo passed; find tmp -name node.log"
         );
-        talk(&user.shell(&script).output().unwrap())
+        describe_output(&user.shell(&script).output().unwrap())
     };
     let passed = run("chronik-dev down");
     assert!(
@@ -211,7 +211,9 @@ fn in_container(user: &User, script: &str) -> Option<String> {
         return None;
     }
     let mut shell = user.shell(&format!(r#"{unshare} sh -c "$SCRIPT""#));
-    Some(talk(&shell.env("SCRIPT", script).output().unwrap()))
+    Some(describe_output(
+        &shell.env("SCRIPT", script).output().unwrap(),
+    ))
 }
 
 #[test]
@@ -239,7 +241,7 @@ fn as_process_one_run_reaps_orphans_and_returns_the_exit_code() {
 #[test]
 fn a_temporary_directory_that_is_not_utf_8_is_named() {
     let script = r#"TMPDIR="$TMPDIR/$(printf '\377')" chronik-dev run -- true"#;
-    let said = talk(&User::new().shell(script).output().unwrap());
+    let said = describe_output(&User::new().shell(script).output().unwrap());
     assert!(
         said.starts_with("exit Some(5)") && said.contains("not valid UTF-8"),
         "{said}"
@@ -264,7 +266,7 @@ fn run_stops_a_supervisor_that_is_paused() {
         .shell(&format!("chronik-dev run --nodes 1 -- sh -c '{script}'"))
         .output()
         .unwrap();
-    assert!(output.status.success(), "{}", talk(&output));
+    assert!(output.status.success(), "{}", describe_output(&output));
     assert_eq!(user.data(&["ls"]), serde_json::json!([]));
 }
 
@@ -278,5 +280,10 @@ fn blocked_and_ignored_signals_of_the_parent_are_not_inherited() {
         "env --ignore-signal=CHLD --block-signal=TERM {run}"
     ));
     let output = shell.output().unwrap();
-    assert_eq!(output.status.code(), Some(143), "{}", talk(&output));
+    assert_eq!(
+        output.status.code(),
+        Some(143),
+        "{}",
+        describe_output(&output)
+    );
 }

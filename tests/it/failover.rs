@@ -9,11 +9,11 @@ use chronik_dev::model::NodeId;
 use chronik_dev::scenarios::workload::LoadProfile;
 use serde::Deserialize;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::load::Loaded;
 use crate::produce;
-use crate::tell::tell;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::load::Loaded;
+use crate::support::output::print_line;
+use crate::support::wait::until;
 
 /// Both can be raised for a longer test.
 const KILLS: usize = 5;
@@ -44,7 +44,7 @@ async fn start(cluster: &Cluster, node: NodeId) {
     let started = Instant::now();
     cluster.run(&format!("start {node}")).await;
     cluster.in_sync("orders").await;
-    tell(&format!(
+    print_line(&format!(
         "{node} is in sync {:?} after its start",
         started.elapsed()
     ));
@@ -67,7 +67,7 @@ async fn killed_leaders_lose_and_double_nothing() {
         orders.say_gap(&format!("kill {round} of {killed}"));
         start(&cluster, killed).await;
     }
-    orders.say_gaps("kill leader:orders/0");
+    orders.print_gaps("kill leader:orders/0");
     orders.judge().await;
 }
 
@@ -107,7 +107,7 @@ async fn a_stopped_leader_hands_over_first() {
         );
         start(&cluster, stopped).await;
     }
-    orders.say_gaps("stop leader:orders/0");
+    orders.print_gaps("stop leader:orders/0");
     orders.judge().await;
 }
 
@@ -211,7 +211,7 @@ async fn a_third_node_tells_who_leads_now() {
 }
 
 #[tokio::test]
-#[ignore = "hundreds of partitions slow down other tests; .ci/run runs it alone"]
+#[ignore = "hundreds of partitions slow down other tests; .ci/full runs it alone"]
 async fn a_restarted_follower_learns_what_is_committed_in_idle_partitions() {
     // So many that the node opens the last ones after their leaders' first heartbeats.
     const COUNT: u32 = 500;

@@ -2,8 +2,8 @@
 
 use nix::sys::signal::Signal;
 
-use crate::user::{User, talk};
-use crate::wait::until;
+use crate::support::user::{User, describe_output};
+use crate::support::wait::until;
 
 /// Starts a cluster, and returns the arguments of a scenario for it. `@` is the program.
 fn scenario(user: &User, commands: &str) -> [String; 6] {
@@ -22,7 +22,7 @@ fn scenario(user: &User, commands: &str) -> [String; 6] {
 }
 
 fn run(user: &User, commands: &str) -> String {
-    talk(&user.run(&scenario(user, commands).each_ref().map(String::as_str)))
+    describe_output(&user.run(&scenario(user, commands).each_ref().map(String::as_str)))
 }
 
 #[test]

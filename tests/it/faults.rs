@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::user::User;
-use crate::wait::until;
+use crate::support::user::User;
+use crate::support::wait::until;
 
 fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()

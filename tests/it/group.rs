@@ -7,7 +7,7 @@ use std::process::ChildStderr;
 
 use nix::sys::signal::Signal;
 
-use crate::user::{Foreground, User};
+use crate::support::user::{Foreground, User};
 
 const PARTITIONS: usize = 4;
 /// Records of one `produce` command, spread evenly over the partitions.

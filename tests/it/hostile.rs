@@ -12,10 +12,10 @@ use chronik_dev::scenarios::workload::LoadProfile;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, Data, NODES, SOON};
-use crate::load::Loaded;
-use crate::terms::terms;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON};
+use crate::support::load::Loaded;
+use crate::support::terms::terms;
+use crate::support::wait::until;
 
 const TLS_HELLO: &[u8] = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 and then random bytes";
 const HTTP: &[u8] = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n";
@@ -96,7 +96,7 @@ async fn hurt_nobody(cluster: &Cluster) {
             "{node:?}"
         );
     }
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 #[tokio::test]

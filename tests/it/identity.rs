@@ -5,7 +5,9 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::user::{Foreground, User, base, gone_within, pids, supervisor, talk};
+use crate::support::user::{
+    Foreground, User, base, describe_output, gone_within, pids, supervisor,
+};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -41,7 +43,7 @@ fn a_command_for_a_stopped_cluster_does_not_reach_the_one_on_its_ports() {
     ] {
         user.fails(&command.split(' ').collect::<Vec<_>>(), 6, "not running");
     }
-    assert!(talk(&user.run(&["env"])).contains("is not running"));
+    assert!(describe_output(&user.run(&["env"])).contains("is not running"));
     assert!(
         user.ok(&["topic", "list", "--cluster", "other"])
             .contains("orders")
@@ -148,7 +150,8 @@ fn a_name_does_not_reach_the_cluster_that_has_taken_over_its_directory() {
     user.fails(&["topic", "list", "--cluster", "dev"], 6, "no cluster dev");
     user.ok(&["down", "--cluster", "other"]);
     user.run(&["down", "--wipe", "--cluster", "dev"]);
-    let said = talk(&user.run(&["up", "-d", "--port-base", &base(), "--cluster", "dev"]));
+    let said =
+        describe_output(&user.run(&["up", "-d", "--port-base", &base(), "--cluster", "dev"]));
     assert!(said.contains(&format!("no longer in {dir}")), "{said}");
     assert!(user.path("chosen/node-1/data").exists());
 }
@@ -176,7 +179,7 @@ async fn a_running_cluster_restores_its_marker() {
     let marker = user.cluster().join(".chronik-dev");
     std::fs::remove_file(&marker).unwrap();
     let is_back = async || std::fs::metadata(&marker).map_err(|error| error.to_string());
-    crate::wait::until("the marker", is_back).await;
+    crate::support::wait::until("the marker", is_back).await;
     user.ok(&["down"]);
 }
 
@@ -215,7 +218,7 @@ fn commands_leave_a_cluster_alone_that_is_not_in_the_named_directory() {
     user.up(&["--nodes", "1"]);
     for words in ["down --wipe", "topic delete orders", "kill 1"] {
         let mut command = user.command(&words.split(' ').collect::<Vec<_>>());
-        let said = talk(
+        let said = describe_output(
             &command
                 .env("CHRONIK_DATA_DIR", user.path("tmp"))
                 .output()
@@ -283,7 +286,12 @@ fn down_refuses_all_with_a_name_but_not_with_the_variable() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let refused = user.run(&["down", "--all", "--wipe", "--cluster", "other"]);
-    assert_eq!(refused.status.code(), Some(2), "{}", talk(&refused));
+    assert_eq!(
+        refused.status.code(),
+        Some(2),
+        "{}",
+        describe_output(&refused)
+    );
     user.ok(&["status"]);
     let script = "CHRONIK_CLUSTER=other chronik-dev down --all";
     assert!(user.shell(script).status().unwrap().success());
@@ -300,7 +308,7 @@ fn a_hint_names_dev_if_the_variable_names_another_cluster() {
         ("up -d --data-dir new", "down --wipe --cluster dev"),
     ] {
         let script = format!("CHRONIK_CLUSTER=other chronik-dev {words} --cluster dev");
-        let said = talk(&user.shell(&script).output().unwrap());
+        let said = describe_output(&user.shell(&script).output().unwrap());
         assert!(said.contains(hint), "{said}");
     }
 }

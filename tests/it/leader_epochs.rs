@@ -6,10 +6,10 @@ use chronik_dev::client::admin::{self, PartitionView};
 use chronik_dev::model::NodeId;
 use serde_json::Value;
 
-use crate::cluster::{SOON, others};
 use crate::produce;
-use crate::user::User;
-use crate::wait::until;
+use crate::support::cluster::{SOON, others};
+use crate::support::user::User;
+use crate::support::wait::until;
 
 /// A cluster with one partition.
 struct Orders {

@@ -10,8 +10,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::user::{User, base, gone_within, nodes_under, pids, runs, talk};
-use crate::wait;
+use crate::support::user::{User, base, describe_output, gone_within, nodes_under, pids, runs};
+use crate::support::wait;
 
 /// Time limit for all nodes to exit after their supervisor has exited.
 const PROMISE: Duration = Duration::from_secs(1);
@@ -244,9 +244,12 @@ fn a_start_that_cannot_succeed_names_its_cause_and_leaves_nobody() {
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::write(&data, "not a directory").unwrap();
     let failed = user.run(&["up"]);
-    let talk = talk(&failed);
-    assert!(matches!(failed.status.code(), Some(4 | 5)), "{talk}");
-    assert!(talk.contains("node-2"), "{talk}");
+    let talk = describe_output(&failed);
+    assert!(
+        matches!(failed.status.code(), Some(4 | 5)),
+        "{describe_output}"
+    );
+    assert!(talk.contains("node-2"), "{describe_output}");
     assert!(nodes_under(&user.cluster()).is_empty());
 }
 
@@ -333,7 +336,12 @@ fn run_gives_a_command_a_cluster_and_returns_its_code() {
         "-c",
         "echo $BOOTSTRAP_SERVERS; exit 7",
     ]);
-    assert_eq!(output.status.code(), Some(7), "{}", talk(&output));
+    assert_eq!(
+        output.status.code(),
+        Some(7),
+        "{}",
+        describe_output(&output)
+    );
     let bootstrap = String::from_utf8(output.stdout).unwrap();
     assert_eq!(bootstrap.trim().split(',').count(), 3, "{bootstrap}");
     let left = || std::fs::read_dir(user.path("tmp")).unwrap().count();

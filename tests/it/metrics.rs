@@ -10,9 +10,9 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, Data, NODES, others};
-use crate::load::Loaded;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, others};
+use crate::support::load::Loaded;
+use crate::support::wait::until;
 
 /// Samples that every node must serve, by the start of their name.
 const SERVED: [&str; 24] = [

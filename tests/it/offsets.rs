@@ -9,8 +9,8 @@ use chronik_dev::client::{CallError, Connection, ErrorCode};
 use kafka_protocol::messages::OffsetFetchResponse;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 
 /// The metadata of each committed offset.
 const METADATA: &str = "noted";

@@ -1,6 +1,6 @@
 //! `up`, `run` and `scenario` share the options of a cluster, and ignore none of them.
 
-use crate::user::{User, base, talk};
+use crate::support::user::{User, base, describe_output};
 
 #[test]
 fn run_takes_nodes_ports_and_settings_as_options_and_as_variables() {
@@ -21,7 +21,7 @@ fn run_takes_nodes_ports_and_settings_as_options_and_as_variables() {
         let stdout = String::from_utf8_lossy(&output.stdout);
         let (address, topic) = stdout
             .split_once('\n')
-            .unwrap_or_else(|| panic!("{}", talk(&output)));
+            .unwrap_or_else(|| panic!("{}", describe_output(&output)));
         assert_eq!(address, format!("127.0.0.1:{port}"));
         let topic: serde_json::Value = serde_json::from_str(topic).unwrap();
         assert_eq!(topic["data"]["partitions"].as_array().unwrap().len(), 7);
@@ -50,9 +50,9 @@ fn scenario_applies_an_option_or_refuses_it() {
             .output()
             .unwrap();
         assert!(
-            output.status.code() == Some(2) && talk(&output).contains(variable),
+            output.status.code() == Some(2) && describe_output(&output).contains(variable),
             "{}",
-            talk(&output)
+            describe_output(&output)
         );
     }
     user.ok(&[&existing[..], &["--nodes", "1", "--port-base", &taken]].concat());
@@ -67,6 +67,6 @@ fn set_adds_to_its_variable_and_an_empty_variable_is_ignored() {
         format!("{variables} chronik-dev run --set log.retention.ms=1000 -- sh -c '{script}'");
     let output = user.shell(&run).output().unwrap();
     let topic = serde_json::from_slice::<serde_json::Value>(&output.stdout);
-    let topic = topic.unwrap_or_else(|_| panic!("{}", talk(&output)));
+    let topic = topic.unwrap_or_else(|_| panic!("{}", describe_output(&output)));
     assert_eq!(topic["data"]["partitions"].as_array().unwrap().len(), 7);
 }

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use chronik_dev::model::NodeId;
 
-use crate::cluster::{Cluster, Data, SOON, others};
-use crate::load::Loaded;
 use crate::produce;
-use crate::tell::tell;
-use crate::terms::terms;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, SOON, others};
+use crate::support::load::Loaded;
+use crate::support::output::print_line;
+use crate::support::terms::terms;
+use crate::support::wait::until;
 
 const ORDERS: (&str, u32) = ("orders", 0);
 /// Number of records sent to the isolated leader while the majority serves.
@@ -56,7 +56,7 @@ async fn one_edge(a: NodeId, b: NodeId) {
             "{group}: {leader:?} in term {term} before the cut, {successor:?} in term {now} after"
         );
     }
-    tell(&format!("edge {a} {b}: {before:?} became {after:?}"));
+    print_line(&format!("edge {a} {b}: {before:?} became {after:?}"));
     orders.judge().await;
 }
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::cluster::{Cluster, Data, NODES};
-use crate::load::Loaded;
-use crate::tell::tell;
+use crate::support::cluster::{Cluster, Data, NODES};
+use crate::support::load::Loaded;
+use crate::support::output::print_line;
 
 const CUTS: u64 = 100;
 /// Duration of the load before each power loss and after each start.
@@ -60,16 +60,26 @@ async fn lose_power(cluster: &Cluster, seed: u64, cuts: u64) -> Loaded<'_> {
         });
         Box::pin(load).await;
     }
-    orders.say_gaps("power lost and back");
+    orders.print_gaps("power lost and back");
     orders
 }
 
 #[tokio::test]
-async fn a_hundred_power_cuts_lose_nothing_acked() {
+async fn ten_power_cuts_lose_no_acked_record() {
+    assert_no_loss(CUTS / 10).await;
+}
+
+#[tokio::test]
+#[ignore = "it takes minutes: see .ci/full"]
+async fn a_hundred_power_cuts_lose_no_acked_record() {
+    assert_no_loss(CUTS).await;
+}
+
+async fn assert_no_loss(cuts: u64) {
     let cluster = with_ledgers("").await;
     let seed = rand::random();
-    tell(&format!("seed of the power losses: {seed}"));
-    let orders = lose_power(&cluster, seed, CUTS).await;
+    print_line(&format!("seed of the power losses: {seed}"));
+    let orders = lose_power(&cluster, seed, cuts).await;
     for node in NODES {
         let log = cluster.log(node);
         let damage = log.lines().find(|line| line.contains("damaged log"));
@@ -81,7 +91,7 @@ async fn a_hundred_power_cuts_lose_nothing_acked() {
 /// Proves that the power loss test fails if the code skips a sync.
 #[cfg(feature = "planted-bugs")]
 #[tokio::test]
-async fn a_sync_left_out_is_noticed() {
+async fn a_skipped_sync_loses_acked_records() {
     let cluster = with_ledgers("forget wal\n").await;
     let report = lose_power(&cluster, 1, CUTS / 10).await.check().await;
     let is_lost = report

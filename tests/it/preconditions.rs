@@ -2,7 +2,8 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use crate::cluster::{Cluster, Data, NODES, Room};
+use crate::support::cluster::{Cluster, Data, NODES};
+use crate::support::user::User;
 
 /// Binds the port `above_base` above some base. Returns the listener and that base.
 fn squat(above_base: u16) -> (TcpListener, u16) {
@@ -18,7 +19,7 @@ fn squat(above_base: u16) -> (TcpListener, u16) {
 async fn a_taken_port_is_named_with_its_service_and_holder() {
     for (above, service) in [(0, "kafka"), (101, "raft"), (202, "metrics")] {
         let (_listener, base) = squat(above);
-        let room = Room::new();
+        let user = User::new();
         let base_word = base.to_string();
         let words = [
             "up",
@@ -29,7 +30,7 @@ async fn a_taken_port_is_named_with_its_service_and_holder() {
             "--cluster",
             "it-squat",
         ];
-        let ran = room.run(&words).await;
+        let ran = user.call(&words).await;
         assert_eq!(ran.code, Some(5), "{ran}");
         assert_eq!(ran.error_code(), "PORT_TAKEN", "{ran}");
         let said = ran.envelope["error"].to_string().to_lowercase();
@@ -38,7 +39,7 @@ async fn a_taken_port_is_named_with_its_service_and_holder() {
         for word in [port.as_str(), service, &holder] {
             assert!(said.contains(word), "{word:?} is not named: {ran}");
         }
-        let gone = room.run(&["status", "--cluster", "it-squat"]).await;
+        let gone = user.call(&["status", "--cluster", "it-squat"]).await;
         assert_eq!(gone.code, Some(6), "nothing is left running: {gone}");
     }
 }
@@ -46,9 +47,9 @@ async fn a_taken_port_is_named_with_its_service_and_holder() {
 #[cfg(not(feature = "planted-bugs"))]
 #[tokio::test]
 async fn no_bug_can_be_planted_in_a_release() {
-    let room = Room::new();
+    let user = User::new();
     let words = ["up", "-d", "--ephemeral", "--set", "bug=ack-at-append"];
-    let ran = room.run(&words).await;
+    let ran = user.call(&words).await;
     assert_eq!(ran.code, Some(2), "{ran}");
     let said = ran.envelope["error"].to_string();
     assert!(said.contains("unknown setting"), "{ran}");
@@ -56,8 +57,8 @@ async fn no_bug_can_be_planted_in_a_release() {
 
 #[tokio::test]
 async fn a_directory_that_is_no_cluster_is_left_alone() {
-    let room = Room::new();
-    let dir = room.path().join("precious");
+    let user = User::new();
+    let dir = user.path("precious");
     std::fs::create_dir(&dir).expect("a directory can be made");
     std::fs::write(dir.join("letter.txt"), "dear").expect("a file can be written");
     let path = dir.to_str().expect("the path is UTF-8");
@@ -71,9 +72,9 @@ async fn a_directory_that_is_no_cluster_is_left_alone() {
         "--cluster",
         "it-foreign",
     ];
-    let ran = room.run(&words).await;
+    let ran = user.call(&words).await;
     assert_eq!(ran.code, Some(5), "{ran}");
-    room.run(&["down", "--wipe", "--cluster", "it-foreign"])
+    user.call(&["down", "--wipe", "--cluster", "it-foreign"])
         .await;
     let letter = std::fs::read_to_string(dir.join("letter.txt"));
     assert_eq!(letter.expect("the letter is there"), "dear");

@@ -5,7 +5,7 @@
 
 use regex::Regex;
 
-use crate::user::{User, base, talk};
+use crate::support::user::{User, base, describe_output};
 
 #[derive(Debug, PartialEq)]
 struct Example<'a> {
@@ -46,7 +46,7 @@ fn pattern(shown: &str) -> Regex {
 }
 
 #[test]
-#[ignore = "its scenarios need an optimized build: see .ci/run"]
+#[ignore = "its scenarios need an optimized build: see .ci/full"]
 fn the_commands_of_the_readme_work_in_their_order() {
     let (user, port) = (User::new(), base());
     let search = format!("localhost:{}", port.parse::<u16>().unwrap() + 3);
@@ -61,7 +61,7 @@ fn the_commands_of_the_readme_work_in_their_order() {
             .shell(&own.replace("localhost:9095", &search))
             .output()
             .unwrap();
-        let said = talk(&ran);
+        let said = describe_output(&ran);
         assert!(ran.status.success(), "{command}: {said}");
         for line in output {
             assert!(

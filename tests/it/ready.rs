@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::user::{User, pids, talk};
-use crate::wait::until;
+use crate::support::user::{User, describe_output, pids};
+use crate::support::wait::until;
 
 #[test]
 fn up_starts_dead_nodes_and_resumes_paused_ones() {
@@ -195,14 +195,14 @@ fn up_warns_if_the_data_of_all_nodes_is_lost() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);
-    assert!(!talk(&user.run(&["up", "-d"])).contains("starts empty"));
+    assert!(!describe_output(&user.run(&["up", "-d"])).contains("starts empty"));
     user.ok(&["down"]);
     std::fs::remove_dir_all(user.cluster().join("node-1/data")).unwrap();
-    assert!(talk(&user.run(&["up", "-d"])).contains("starts empty"));
+    assert!(describe_output(&user.run(&["up", "-d"])).contains("starts empty"));
     for start in [["up", "-d"], ["start", "all"]] {
         user.ok(&["kill", "all"]);
         let script = "find data/chronik-dev/clusters/dev/node-1/data -type f -delete";
         assert!(user.shell(script).status().unwrap().success());
-        assert!(talk(&user.run(&start)).contains("starts empty"));
+        assert!(describe_output(&user.run(&start)).contains("starts empty"));
     }
 }

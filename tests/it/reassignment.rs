@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use chronik_dev::client::admin::{Admin, NewTopic};
 use chronik_dev::model::NodeId;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 use crate::{consume, offsets, produce};
 
 const ORDERS: (&str, u32) = ("orders", 0);
@@ -123,7 +123,7 @@ async fn replicas_move_under_load() {
     // The last record may be stored without an acknowledgement.
     assert_eq!(stored[..acked.len()], acked);
     assert!(stored.len() <= acked.len() + 1);
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 /// A cluster with one record in a partition that has moved to these nodes.

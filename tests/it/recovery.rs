@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use chronik_dev::model::NodeId;
 
-use crate::cluster::{Cluster, Data, SOON, others};
 use crate::produce;
-use crate::user::User;
+use crate::support::cluster::{Cluster, Data, SOON, others};
+use crate::support::user::User;
 
 /// So many that a new leader's first probe is far from the end of its log.
 const RECORDS: i64 = 20_000;

@@ -4,9 +4,9 @@ use chronik_dev::client::Connection;
 use chronik_dev::client::admin::{Admin, OffsetSpec};
 use chronik_dev::client::consumer::{Position, fetch};
 
-use crate::cluster::{Cluster, Data, SOON, others};
 use crate::produce;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, SOON, others};
+use crate::support::wait::until;
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;

@@ -3,8 +3,8 @@
 use chronik_dev::client::admin::NewTopic;
 use chronik_dev::client::http;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 use crate::{consume, produce};
 
 const PARTITIONS: u32 = 3;

@@ -8,11 +8,11 @@ use chronik_dev::client::admin::{Admin, ConfigEntry, NewTopic, TopicView};
 use chronik_dev::model::NodeId;
 use kafka_protocol::messages::OffsetFetchResponse;
 
-use crate::cluster::{Cluster, Data, NODES, SOON};
-use crate::load::Loaded;
 use crate::offsets;
 use crate::produce;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON};
+use crate::support::load::Loaded;
+use crate::support::wait::until;
 
 const GROUP: &str = "accounting";
 /// The topic was created, but not all its partitions have a leader yet.

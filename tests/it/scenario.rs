@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::user::{User, gone_within, talk};
-use crate::wait::until;
+use crate::support::user::{User, describe_output, gone_within};
+use crate::support::wait::until;
 
 /// The content of the temporary directory, where scenarios create their clusters.
 fn temporary(user: &User) -> Vec<String> {
@@ -41,7 +41,7 @@ fn lawful(user: &User, words: &[&str]) -> Vec<Value> {
 }
 
 #[test]
-#[ignore = "only optimized nodes meet the time limits under load: see .ci/run"]
+#[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
 fn a_clean_start_and_a_failover_pass_with_sound_counts() {
     let user = User::new();
     let report = user.path("report");
@@ -68,11 +68,16 @@ fn a_clean_start_and_a_failover_pass_with_sound_counts() {
     let history = user.path("report/leader-failover/run-1/history.jsonl");
     let again = user.run(&["verify", history.to_str().unwrap()]);
     let code = i32::from(ran[1]["verdict"] != "pass");
-    assert_eq!(again.status.code(), Some(code), "{}", talk(&again));
+    assert_eq!(
+        again.status.code(),
+        Some(code),
+        "{}",
+        describe_output(&again)
+    );
 }
 
 #[test]
-#[ignore = "only optimized nodes meet the time limits under load: see .ci/run"]
+#[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
 fn five_nodes_are_judged_as_three_are() {
     let user = User::new();
     let names = ["node-failure-recovery", "network-partition", "quorum-loss"];
@@ -81,7 +86,7 @@ fn five_nodes_are_judged_as_three_are() {
 }
 
 #[test]
-#[ignore = "only optimized nodes meet the time limits under load: see .ci/run"]
+#[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
 fn a_running_cluster_is_left_healed_and_without_a_trace() {
     let user = User::new();
     user.up(&[]);
@@ -264,11 +269,13 @@ fn only_cluster(user: &User) -> String {
 fn processes_of(user: &User) -> Vec<i32> {
     let home = user.path("tmp");
     let home = home.to_str().unwrap();
-    crate::user::processes_with(|words, variables| words.contains(home) || variables.contains(home))
+    crate::support::user::processes_with(|words, variables| {
+        words.contains(home) || variables.contains(home)
+    })
 }
 
 fn nodes_of(user: &User) -> Vec<i32> {
-    crate::user::nodes_under(&user.path("tmp"))
+    crate::support::user::nodes_under(&user.path("tmp"))
 }
 
 #[test]

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::produce;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 3;
@@ -123,7 +123,7 @@ async fn every_node_finds_everything() {
     assert_eq!(data["hits"].as_array().unwrap().len(), 15);
     let data = cluster.run("search orders -status:failed --size 1").await;
     assert_eq!(data["total"], i64::from(PARTITIONS) * EACH / 2);
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 async fn asked_of_one_node(addr: SocketAddr) {
@@ -263,7 +263,7 @@ async fn a_young_document_is_known_at_once_and_as_it_was_produced() {
         .unwrap();
     let parts = r#""_source":{"z":-943305.0469559873,"n":1.0}"#;
     assert!(String::from_utf8_lossy(&body).contains(parts), "{body:?}");
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -303,7 +303,7 @@ async fn without_a_leader(word: &str) {
         }
         all_found(addr).await;
     }
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 /// Waits until a node returns results for none of the three partitions. Returns the response.
@@ -371,7 +371,7 @@ async fn what_cannot_be_answered_is_refused_in_words() {
     }
     strangers(addr).await;
     all_found(addr).await;
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 /// Path, body, expected status and expected error type.
@@ -455,7 +455,7 @@ async fn giant_aggregations_are_refused_while_records_go_on() {
     assert_eq!(status, 200, "{answer}");
     assert_eq!(answer["responses"][0]["status"], 400, "{answer}");
     assert_eq!(answer["responses"][1]["status"], 200, "{answer}");
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 /// Requests from foreign hosts and origins, and incomplete requests.

@@ -14,8 +14,8 @@ use chronik_dev::client::http;
 use chronik_dev::model::NodeId;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 
 const TOPIC: &str = "logs";
 /// Enough for two splits on disk.
@@ -132,7 +132,7 @@ async fn in_between(cluster: &Cluster, damage: impl FnOnce(&Path)) -> Again {
     for node in NODES {
         all_found_once(cluster, node).await;
     }
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
     let said = cluster.log(leader).split_off(said_before);
     let after = splits(&data);
     Again {

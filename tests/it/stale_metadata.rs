@@ -8,8 +8,8 @@ use chronik_dev::client::group::offsets::committed as offsets_in;
 use chronik_dev::model::NodeId;
 use kafka_protocol::messages::DeleteTopicsRequest;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 use crate::{offsets, produce};
 
 const CREATE: &str = "topic create orders --partitions 3 --replication-factor 1";

@@ -24,8 +24,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, Data, NODES, SOON, others};
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
+use crate::support::wait::until;
 use crate::{damage, produce};
 
 const TOPIC: &str = "orders";
@@ -336,7 +336,7 @@ async fn committed_transactions_are_complete() {
     shows(&cluster, &["a", "b", "c"]).await;
     second.end(true).await.unwrap();
     shows(&cluster, &["a", "b", "c", "d"]).await;
-    cluster.nobody_panicked();
+    cluster.assert_no_panic();
 }
 
 #[tokio::test]

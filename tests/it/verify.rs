@@ -4,17 +4,18 @@ use std::fs;
 use std::path::PathBuf;
 
 use chronik_dev::model::{Engine, NodeId};
-use chronik_dev::scenarios::catalog;
 use chronik_dev::scenarios::history::{
-    ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult, Header, Healed,
+    self, ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult, Header, Healed,
     LoadClient, MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent, PartitionSeen,
     ProduceAttempt, ProduceOutcome, Read, ReadAnswer, Recording, Records, ReplicaRead, ScenarioEnd,
     Topic, TopicPartition, TopicSeen, VERSION, ValueId, ValueRange,
 };
 use chronik_dev::scenarios::runner::Target;
-use chronik_dev::scenarios::{Invariant, history};
+use chronik_dev::scenarios::{Invariant, catalog};
 
-use crate::cluster::{NODES, Ran, Room};
+use crate::support::cluster::NODES;
+use crate::support::command::CommandResult;
+use crate::support::user::User;
 
 const PLACE: TopicPartition = TopicPartition(0, 0);
 const RECORDS: u32 = 600;
@@ -160,11 +161,11 @@ fn stored(held_by_the_last: u32) -> Vec<u8> {
     file
 }
 
-async fn verify(bytes: &[u8]) -> Ran {
-    let room = Room::new();
-    let path: PathBuf = room.path().join("history.jsonl");
+async fn verify(bytes: &[u8]) -> CommandResult {
+    let user = User::new();
+    let path: PathBuf = user.path("history.jsonl");
     fs::write(&path, bytes).unwrap();
-    room.run(&["verify", path.to_str().unwrap()]).await
+    user.call(&["verify", path.to_str().unwrap()]).await
 }
 
 #[tokio::test]
@@ -280,8 +281,8 @@ async fn a_bad_file_is_named_with_its_line() {
             "{ran}"
         );
     }
-    let room = Room::new();
-    let ran = room.run(&["verify", "/nowhere/history.jsonl"]).await;
+    let user = User::new();
+    let ran = user.call(&["verify", "/nowhere/history.jsonl"]).await;
     assert_eq!(
         (ran.code, ran.error_code()),
         (Some(5), "NO_HISTORY"),

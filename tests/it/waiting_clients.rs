@@ -10,9 +10,9 @@ use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, Data, SOON};
-use crate::user::User;
-use crate::wait::until;
+use crate::support::cluster::{Cluster, Data, SOON};
+use crate::support::user::User;
+use crate::support::wait::until;
 use crate::{consume, produce};
 
 /// Their largest responses are five times the node's budget.

@@ -16,10 +16,10 @@ use crate::supervisor::{
 };
 
 /// How long to wait until the repaired partitions have leaders. Normally this takes only a moment.
-const SERVES_WITHIN: Duration = Duration::from_secs(30);
+const SERVING_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How long to wait for reports of Raft groups without a leader. Nodes do not report them at once.
-const REPORTED_WITHIN: Duration = Duration::from_secs(3);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -137,7 +137,7 @@ fn accept(data: &Path) -> Result<(), Failure> {
 
 /// The Raft groups that cannot elect a leader. Waits until nodes report some, or until the timeout.
 async fn reported(handle: &ClusterHandle) -> Result<Vec<StuckGroup>, Failure> {
-    let deadline = Instant::now() + REPORTED_WITHIN;
+    let deadline = Instant::now() + REPORT_TIMEOUT;
     loop {
         let status = handle.status().await?;
         let groups = stuck_groups(&status).await;
@@ -173,8 +173,8 @@ async fn refuse_while_down(
 
 /// Waits until the cluster is ready and no Raft group reports that it cannot elect a leader.
 async fn served(handle: &ClusterHandle) -> Result<(), Failure> {
-    let deadline = Instant::now() + SERVES_WITHIN;
-    handle.wait_ready(SERVES_WITHIN).await?;
+    let deadline = Instant::now() + SERVING_TIMEOUT;
+    handle.wait_ready(SERVING_TIMEOUT).await?;
     loop {
         let groups = stuck_groups(&handle.status().await?).await;
         let Some(stuck) = groups.first() else {

@@ -33,24 +33,24 @@ pub struct Args {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let mut history = load(args)?;
     complete_older_header(&mut history.header);
-    let judgement = check_history(&history);
-    let text = render::judgement::text(&history.header, &judgement, printer.stdout);
-    let outcome = Outcome::new(json(&history, &judgement)).with_text(text);
-    Ok(match error(&history, &judgement) {
+    let judgment = check_history(&history);
+    let text = render::judgment::text(&history.header, &judgment, printer.stdout);
+    let outcome = Outcome::new(json(&history, &judgment)).with_text(text);
+    Ok(match error(&history, &judgment) {
         Some(failure) => outcome.with_error(failure),
         None => outcome,
     })
 }
 
-fn error(history: &History, judgement: &CheckReport) -> Option<Failure> {
-    let (exit, code) = match judgement.verdict {
+fn error(history: &History, judgment: &CheckReport) -> Option<Failure> {
+    let (exit, code) = match judgment.verdict {
         Verdict::Passed => return None,
         Verdict::Failed => (Exit::Failed, "LAW_BROKEN"),
         Verdict::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
         Verdict::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
     };
     let of = |result| {
-        let invariants = judgement.invariants.iter();
+        let invariants = judgment.invariants.iter();
         let invariants =
             invariants.filter(move |verdict: &&InvariantReport| verdict.result == result);
         invariants
@@ -59,7 +59,7 @@ fn error(history: &History, judgement: &CheckReport) -> Option<Failure> {
     };
     let details =
         json!({"broken": of(InvariantResult::Failed), "unknown": of(InvariantResult::Unknown)});
-    let message = judgement.reasons.join("\n");
+    let message = judgment.reasons.join("\n");
     let failure = Failure::new(exit, code, message).with_details(details);
     Some(failure.hint(format!("repeat it: {}", history.header.repeat)))
 }
@@ -79,18 +79,18 @@ fn load(args: &Args) -> Result<History, Failure> {
     })
 }
 
-fn json(history: &History, judgement: &CheckReport) -> Value {
-    let invariants: Vec<Value> = judgement.invariants.iter().map(invariant).collect();
-    let anomalies: Vec<_> = judgement.violations().collect();
+fn json(history: &History, judgment: &CheckReport) -> Value {
+    let invariants: Vec<Value> = judgment.invariants.iter().map(invariant).collect();
+    let anomalies: Vec<_> = judgment.violations().collect();
     json!({
         "scenario": history.header.scenario,
         "seed": history.header.seed,
         "target": history.header.target,
         "took_ms": history.end.map(|end| millis(end.at.duration())),
-        "verdict": judgement.verdict,
-        "reasons": judgement.reasons,
+        "verdict": judgment.verdict,
+        "reasons": judgment.reasons,
         "invariants": invariants,
-        "counts": judgement.counts,
+        "counts": judgment.counts,
         "anomalies": anomalies,
     })
 }

@@ -19,7 +19,7 @@ use crate::supervisor::{find, register_profiles};
 /// than a second, so the partition will not get a leader by itself.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 /// Interval between two checks for leaders, and the timeout of a request for metadata.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub struct TargetArgs {
@@ -181,7 +181,7 @@ impl Target {
             Err(failure) if failure.code == "NO_TOPIC" => failure,
             other => return other,
         };
-        if let Ok((admin, _)) = bootstrap::any(&self.brokers, ANSWER_WITHIN).await
+        if let Ok((admin, _)) = bootstrap::any(&self.brokers, ANSWER_TIMEOUT).await
             && let Ok(view) = admin.metadata(None).await
             && let Some(name) = similar(topic, view.topics.iter().map(|topic| &*topic.name))
         {
@@ -195,8 +195,8 @@ impl Target {
     pub async fn leaderless(&self, topic: &str) -> Vec<LeaderlessPartition> {
         let mut since: BTreeMap<u32, Instant> = BTreeMap::new();
         loop {
-            tokio::time::sleep(ANSWER_WITHIN).await;
-            let mut found = leaderless(&self.brokers, Some(topic), ANSWER_WITHIN).await;
+            tokio::time::sleep(ANSWER_TIMEOUT).await;
+            let mut found = leaderless(&self.brokers, Some(topic), ANSWER_TIMEOUT).await;
             since.retain(|index, _| found.iter().any(|it| it.partition == *index));
             found.retain(|it| {
                 let since = since.entry(it.partition).or_insert_with(Instant::now);

@@ -10,7 +10,7 @@ use crate::supervisor::{ClusterName, UserDirs, ensure_private};
 /// The variable in which each `run` passes the name of its cluster to its command, separated by spaces.
 const RUN_CLUSTERS: &str = "CHRONIK_RUN_CLUSTERS";
 
-/// The user's preference for colour; see <https://no-color.org> and
+/// The user's preference for color; see <https://no-color.org> and
 /// <https://bixense.com/clicolors>.
 pub fn color() -> ColorChoice {
     if set("NO_COLOR").is_some() {

@@ -16,7 +16,7 @@ use crate::protocol::records::{Record, records, split, verify};
 /// Maximum bytes of one partition in a fetch response.
 pub const FETCH_BYTES: i32 = 4 << 20;
 /// Maximum size of a response, as a multiple of the limit for one partition.
-const MOST_FULL: i32 = 4;
+const MAX_FULL_PARTITIONS: i32 = 4;
 /// A broker may hold a fetch for half a second while there are no new records.
 const OPTIONS: FetchOptions = FetchOptions {
     bytes: 1,
@@ -100,7 +100,7 @@ pub fn fetch_request(topic: &str, positions: &[Position], options: FetchOptions)
         .with_replica_id((-1).into())
         .with_max_wait_ms(i32::try_from(options.wait.as_millis()).unwrap_or(i32::MAX))
         .with_min_bytes(options.bytes)
-        .with_max_bytes(options.most.saturating_mul(MOST_FULL))
+        .with_max_bytes(options.most.saturating_mul(MAX_FULL_PARTITIONS))
         .with_session_epoch(-1)
         .with_topics(vec![topic])
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::defaults::{NODES, PROGRESS_WITHIN, READY_TIMEOUT, STOP_GRACE};
+use super::defaults::{NODES, PROGRESS_TIMEOUT, READY_TIMEOUT, STOP_GRACE};
 use super::template::LineError;
 
 pub use capability::Capability;
@@ -111,7 +111,7 @@ impl Engine {
     /// The cluster must make progress within this time whenever a quorum can communicate.
     pub fn progress_within(&self) -> Duration {
         self.file()
-            .map_or(PROGRESS_WITHIN, |file| file.limits.progress)
+            .map_or(PROGRESS_TIMEOUT, |file| file.limits.progress)
     }
 
     /// Time from the signal of `down` to SIGKILL.

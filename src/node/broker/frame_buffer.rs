@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_are_recognised() {
+    async fn strangers_are_recognized() {
         let tls = frames(&[0x16, 0x03, 0x01, 0x02], 65536).await.unwrap_err();
         assert!(tls.to_string().contains("TLS"), "{tls}");
         let http = frames(b"GET / HTTP/1.1\r\n", 65536).await.unwrap_err();

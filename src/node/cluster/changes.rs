@@ -237,7 +237,7 @@ impl Cluster {
         }
     }
 
-    /// Completes a new topic: chooses its id, its replicas, and the node that initialises each
+    /// Completes a new topic: chooses its id, its replicas, and the node that initializes each
     /// partition's Raft group.
     fn assign(&self, topic: NewTopic) -> Result<TopicImage, ApiError> {
         let live = self.live_nodes();
@@ -263,15 +263,15 @@ impl Cluster {
     ) -> Result<Vec<PartitionImage>, ApiError> {
         let image = |replicas: Vec<NodeId>| {
             let alive = replicas.iter().find(|node| live.contains(node));
-            let initialiser = alive.or(replicas.first()).copied();
-            let initialiser = initialiser.ok_or_else(|| {
+            let initializer = alive.or(replicas.first()).copied();
+            let initializer = initializer.ok_or_else(|| {
                 let code = ResponseError::InvalidReplicaAssignment;
                 ApiError::new(code, "each partition needs a replica")
             })?;
             Ok(PartitionImage {
                 extra_voter: extra_voter(&self.spec.node_ids(), live, &replicas),
                 replicas,
-                initialiser,
+                initializer,
                 added_at: 0,
                 loss: RecordLoss::default(),
                 reassignment: Reassignment::default(),

@@ -2,7 +2,7 @@
 //!
 //! Once per `defaults::TICK_EVERY`, the maintenance task sends a tick to all replicas, repeats this
 //! node's leader announcements, and, on the metadata leader, replaces nodes that have not
-//! initialised their new Raft groups in time. When this node becomes the metadata leader, it
+//! initialized their new Raft groups in time. When this node becomes the metadata leader, it
 //! announces that to all nodes. A peer that connects again receives all leader announcements of
 //! this node.
 
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::Cluster;
 use crate::model::{BootId, GroupId, NodeId, defaults};
-use crate::node::leadership::{Announcer, InitialiserReplacer};
+use crate::node::leadership::{Announcer, InitializerReplacer};
 use crate::node::link::PeerTable;
 use crate::node::metadata::Command;
 
@@ -33,7 +33,7 @@ pub async fn run_node_maintenance(
     let mut status = metadata.watch_status();
     let mut peers = cluster.context.peers.clone();
     let mut announcer = Announcer::new(metadata, cluster.context.gossip.clone());
-    let mut replacer = InitialiserReplacer::default();
+    let mut replacer = InitializerReplacer::default();
     let mut updated = BTreeMap::new();
     let mut tick = tokio::time::interval(defaults::TICK_EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -48,9 +48,9 @@ pub async fn run_node_maintenance(
         cluster.context.gossip.forward_announcements();
                         cluster.repeat_commit_indexes().await;
                         if announcer.leads() {
-                            cluster.replace_initialisers(&mut replacer);
+                            cluster.replace_initializers(&mut replacer);
                         } else {
-                            replacer = InitialiserReplacer::default();
+                            replacer = InitializerReplacer::default();
                         }
                         true
                     }
@@ -93,7 +93,7 @@ impl Cluster {
         }
     }
 
-    fn replace_initialisers(&self, replacer: &mut InitialiserReplacer) {
+    fn replace_initializers(&self, replacer: &mut InitializerReplacer) {
         let (image, live) = (self.image(), self.live_nodes());
         for command in replacer.replace(&image, self.leaders(), &live) {
             self.tasks.spawn(propose(self.clone(), command));

@@ -84,7 +84,7 @@ fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Waits until no partition of these deleted topics can commit records, for [`defaults::FENCED_WITHIN`] at
+    /// Waits until no partition of these deleted topics can commit records, for [`defaults::FENCING_TIMEOUT`] at
     /// most. A majority of the voters may lack the deletion.
     pub async fn wait_until_closed(&self, is_wanted: impl Fn(&TopicImage) -> bool) {
         let image = self.image();
@@ -106,7 +106,7 @@ impl Cluster {
         };
 
         let ask = async |node| {
-            let answer = self.links.ask(node, &update, defaults::FENCED_WITHIN);
+            let answer = self.links.ask(node, &update, defaults::FENCING_TIMEOUT);
             answer.await.is_ok().then_some(node)
         };
         let nodes = self.spec.node_ids().into_iter();

@@ -16,10 +16,10 @@ const READ_INDEX_RETRY: Duration = Duration::from_millis(20);
 /// Before a node reports that it is ready, it waits up to this long until the partitions have
 /// leaders. Elections take milliseconds, but a busy machine with a thousand partitions needs
 /// seconds.
-const LEADERS_WITHIN: Duration = Duration::from_secs(10);
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The Kafka port opens after this part of that wait, because the node may already lead other
 /// partitions, whose clients need it.
-const PORT_WITHIN: Duration = Duration::from_millis(200);
+const PORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The response of `/health/ready`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,10 +92,10 @@ pub async fn run_readiness(
             None if *ready.borrow() == Readiness::Ready => Readiness::Ready,
             None => {
                 let since = *waits_since.get_or_insert_with(Instant::now);
-                if since.elapsed() >= PORT_WITHIN {
+                if since.elapsed() >= PORT_TIMEOUT {
                     port.open.send_replace(true);
                 }
-                cluster.waits_for_leaders(since + LEADERS_WITHIN)
+                cluster.waits_for_leaders(since + LEADERS_TIMEOUT)
             }
         };
         if now == Readiness::Ready && !was_ready {

@@ -69,9 +69,9 @@ impl Cluster {
             if let Some(partition) = running.get(group) {
                 let nodes = ReplicaNodes::from(&topic.partitions[*index as usize]);
                 partition.raft().set_nodes(nodes);
-                self.initialise(partition.raft(), topic, *index);
+                self.initialize(partition.raft(), topic, *index);
                 // Check a recovering replica again later: if its group turns out to be new, this
-                // node may have to initialise it.
+                // node may have to initialize it.
                 complete &= partition.raft().recovery() == RecoveryState::Complete;
                 continue;
             }
@@ -218,7 +218,7 @@ impl Cluster {
             .expect("no holder panics")
             .insert(id, partition);
         self.groups.insert(Arc::clone(&group));
-        self.initialise(&group, topic, index);
+        self.initialize(&group, topic, index);
         Ok(())
     }
 
@@ -238,11 +238,11 @@ impl Cluster {
         RaftGroup::start(id, members, log, applier, deps).await
     }
 
-    /// Initialises a new group if metadata names this node as its initialiser.
-    fn initialise(&self, group: &Arc<RaftGroup>, topic: &TopicImage, index: u32) {
+    /// Initializes a new group if metadata names this node as its initializer.
+    fn initialize(&self, group: &Arc<RaftGroup>, topic: &TopicImage, index: u32) {
         let (partition, me) = (&topic.partitions[index as usize], self.spec.node);
-        // A partition whose replicas have moved was initialised before.
-        let named = partition.initialiser == me && partition.reassignment.since.is_empty();
+        // A partition whose replicas have moved was initialized before.
+        let named = partition.initializer == me && partition.reassignment.since.is_empty();
         let is_new = group.log().state().last.is_none()
             && group.recovery() == RecoveryState::Complete
             && self.image().loss(group.id()).is_none()

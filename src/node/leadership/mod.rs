@@ -11,14 +11,14 @@
 //!
 //! `handover` transfers leadership away from a node that exits or whose disk is nearly full, and
 //! back to preferred leaders.
-//! `initialiser_replacer` makes sure that new groups hold their first election.
+//! `initializer_replacer` makes sure that new groups hold their first election.
 
 mod announcer;
 mod campaign;
 mod elections;
 mod gossip;
 mod handover;
-mod initialiser_replacer;
+mod initializer_replacer;
 mod leader_table;
 
 pub use announcer::Announcer;
@@ -26,5 +26,5 @@ pub use announcer::Announcer;
 pub use elections::{ElectionTriggers, run_elections};
 pub use gossip::{GossipReceiver, GossipSender, LogEnds};
 pub use handover::{hand_over, move_partition, move_partitions, next_candidate};
-pub use initialiser_replacer::InitialiserReplacer;
+pub use initializer_replacer::InitializerReplacer;
 pub use leader_table::{LeaderInfo, LeaderTable, Leaders};

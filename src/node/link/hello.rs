@@ -132,18 +132,18 @@ impl LocalIdentity {
         Ok(hello)
     }
 
-    /// Checks the HELLO in the response of the node `dialled`.
+    /// Checks the HELLO in the response of the node `dialed`.
     pub fn check_response(
         &self,
-        dialled: NodeId,
+        dialed: NodeId,
         metadata: &MetadataMap,
     ) -> Result<PeerHello, HelloError> {
         let (hello, _) = self.check(&from_metadata(metadata)?)?;
-        if hello.node != dialled {
+        if hello.node != dialed {
             return Err(HelloError::Response {
                 here: self.node,
                 there: hello.node,
-                wanted: dialled,
+                wanted: dialed,
             });
         }
         Ok(hello)

@@ -9,7 +9,7 @@
 mod acceptor;
 mod call;
 mod detector;
-mod dialler;
+mod dialer;
 mod frame;
 mod hello;
 mod peer_link;
@@ -116,8 +116,8 @@ impl Links {
         let accept = acceptor::accept(Arc::clone(&state), handler, listener);
         state.ping_tasks.spawn(accept);
         for id in state.links.keys().copied() {
-            tasks.spawn(dialler::maintain_control_stream(Arc::clone(&state), id));
-            tasks.spawn(dialler::maintain_bulk_stream(Arc::clone(&state), id));
+            tasks.spawn(dialer::maintain_control_stream(Arc::clone(&state), id));
+            tasks.spawn(dialer::maintain_bulk_stream(Arc::clone(&state), id));
         }
         let (timer, watched) = (Arc::clone(&state), Arc::clone(&state));
         state

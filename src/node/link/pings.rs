@@ -27,7 +27,7 @@ use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
 
 use super::detector::PeerEvent;
-use super::dialler::Backoff;
+use super::dialer::Backoff;
 use super::generated::Ping;
 use super::state::SharedLinks;
 use super::{Channel, tuning};

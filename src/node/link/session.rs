@@ -17,7 +17,7 @@ use tonic::Streaming;
 use super::generated::{Batch, Frame, Kind};
 use super::hello::PeerHello;
 use super::send_queue::SendQueue;
-use super::{PeerError, PeerHandler, dialler, frame, tuning};
+use super::{PeerError, PeerHandler, dialer, frame, tuning};
 
 pub struct Session {
     handler: Arc<dyn PeerHandler>,
@@ -59,7 +59,7 @@ impl Session {
                 batch = requests.message() => match batch {
                     Ok(Some(batch)) => self.receive(batch),
                     Ok(None) => break "the peer closed the connection".to_owned(),
-                    Err(status) => break dialler::root_cause(&status),
+                    Err(status) => break dialer::root_cause(&status),
                 },
                 Some(handled) = self.running.next() => self.respond(handled),
             };

@@ -22,9 +22,11 @@ pub struct PartitionImage {
     /// survives the loss of one node. Clients do not see this copy, and it is never in the ISR.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extra_voter: Option<NodeId>,
-    /// The replica that initialises the partition's Raft group. If it does not do so in time,
+    /// The replica that initializes the partition's Raft group. If it does not do so in time,
     /// another replica replaces it.
-    pub initialiser: NodeId,
+    // Stored clusters have this spelling.
+    #[serde(rename = "initialiser")]
+    pub initializer: NodeId,
     /// The metadata log index at which the partition was added to an existing topic. 0 if it was
     /// created with the topic.
     #[serde(default)]
@@ -114,7 +116,7 @@ pub struct MetadataImage {
     /// Configs that were set for brokers while they run.
     #[serde(default)]
     pub broker_configs: BTreeMap<NodeId, BTreeMap<String, String>>,
-    /// The topics whose deletion this node has applied within the last [`defaults::FENCED_WITHIN`], and perhaps
+    /// The topics whose deletion this node has applied within the last [`defaults::FENCING_TIMEOUT`], and perhaps
     /// older ones. Other nodes may not know of these deletions yet.
     #[serde(skip)]
     pub recently_deleted: Vec<DeletedTopic>,
@@ -141,7 +143,7 @@ impl MetadataImage {
             .map(|topic| DeletedTopic {
                 topic: Arc::clone(topic),
                 index: self.applied,
-                closed_by: now + defaults::FENCED_WITHIN,
+                closed_by: now + defaults::FENCING_TIMEOUT,
             });
         let recent = before
             .recently_deleted

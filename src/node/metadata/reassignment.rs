@@ -204,7 +204,7 @@ mod tests {
         PartitionImage {
             replicas: assignment.replicas.clone(),
             extra_voter: assignment.extra_voter,
-            initialiser: assignment.replicas[0],
+            initializer: assignment.replicas[0],
             added_at: 0,
             loss: RecordLoss::default(),
             reassignment: Reassignment::default(),

@@ -14,10 +14,10 @@ use crate::node::storage::GroupLog;
 use crate::protocol::records::{BatchHeader, Batches, Record, Records};
 
 /// Maximum records of one request.
-const MOST_RECORDS: usize = 10_000;
+const MAX_RECORDS: usize = 10_000;
 /// After this many bytes no further record is read, so that messages between nodes stay small. The
 /// caller sends another request for the rest.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 /// Reads the wanted records in the order of `wanted`. Leaves out records that are not committed or
 /// no longer exist, and the last records if the response is full.
@@ -27,8 +27,8 @@ pub fn fetch(
     below: i64,
     wanted: &DocumentsRequest,
 ) -> Result<Vec<Document>, SearchError> {
-    if wanted.offsets.len() > MOST_RECORDS {
-        let what = format!("a request can fetch at most {MOST_RECORDS} records");
+    if wanted.offsets.len() > MAX_RECORDS {
+        let what = format!("a request can fetch at most {MAX_RECORDS} records");
         return Err(SearchError::TooMuch(what));
     }
     let highlighter = wanted
@@ -40,7 +40,7 @@ pub fn fetch(
     // Keeps the records of the last batch, because adjacent records are often requested together.
     let (mut batch, mut bytes) = (HashMap::new(), 0);
     for offset in &wanted.offsets {
-        if bytes > MOST_BYTES {
+        if bytes > MAX_BYTES {
             break;
         }
         if *offset < log.log_start() || *offset >= below {

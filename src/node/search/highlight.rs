@@ -16,7 +16,7 @@ use super::request::{Field, Highlight, Query, Scalar};
 use super::results::SearchError;
 
 /// Maximum bytes of one text that are searched for matches and returned.
-const MOST_TEXT: usize = 1 << 20;
+const MAX_TEXT_BYTES: usize = 1 << 20;
 
 pub struct Highlighter<'a> {
     options: &'a Highlight,
@@ -79,7 +79,7 @@ impl<'a> Highlighter<'a> {
     }
 
     fn fragments(&self, path: &str, text: &str) -> Vec<String> {
-        let text = &text[..text.floor_char_boundary(MOST_TEXT)];
+        let text = &text[..text.floor_char_boundary(MAX_TEXT_BYTES)];
         let matches = self.matches(path, text);
         if matches.is_empty() {
             return Vec::new();

@@ -65,7 +65,7 @@ const AGGREGATIONS: usize = 1;
 /// Maximum time for indexing the latest records before a search.
 const CATCH_UP: Duration = Duration::from_millis(500);
 /// Maximum time that a fetch waits for a search thread.
-const FETCH_WITHIN: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The search service of a node. Clones share the same state.
 #[derive(Clone)]
@@ -165,7 +165,7 @@ impl Search {
         let led = self.led(group)?;
         let aborted = led.partition.aborted_transactions();
         let work = move || fetch::fetch(led.partition.raft().log(), &aborted, led.below, &wanted);
-        self.light.run(Instant::now() + FETCH_WITHIN, work).await
+        self.light.run(Instant::now() + FETCH_TIMEOUT, work).await
     }
 
     /// The types of the fields in a partition; empty if this node does not lead it.

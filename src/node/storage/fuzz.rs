@@ -18,7 +18,7 @@ const OPTIONS: StorageOptions = StorageOptions {
 const LOGS: u32 = 2;
 const ENTRIES: u64 = 40;
 /// More changes could remove every trace of a log. That is a lost disk, which the cluster detects.
-const MOST_CHANGES: usize = 3;
+const MAX_CHANGES: usize = 3;
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
@@ -28,7 +28,7 @@ type Files = BTreeMap<PathBuf, Vec<u8>>;
 pub fn damage_and_recover(changes: &[u8]) {
     static FILES: LazyLock<Files> = LazyLock::new(|| in_new_directory(killed_storage));
     let mut files: Vec<_> = FILES.clone().into_iter().collect();
-    for &[file, kind, high, low, value] in changes.as_chunks().0.iter().take(MOST_CHANGES) {
+    for &[file, kind, high, low, value] in changes.as_chunks().0.iter().take(MAX_CHANGES) {
         let file = usize::from(file) % files.len();
         let bytes = &mut files[file].1;
         let at = usize::from(u16::from_be_bytes([high, low])) % bytes.len().max(1);

@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 
 use super::limits;
 use super::records::{NO_EPOCH, TransactionState, TransactionValue, decode_key, transaction_key};
-use super::transaction::{Change, Ending, Initialisation, Step, Transaction, TransactionResponse};
+use super::transaction::{Change, Ending, Initialization, Step, Transaction, TransactionResponse};
 use crate::node::coordinator::records::{LogRecord, RecordError};
 use crate::node::coordinator::{
     self, EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine, Timers,
@@ -76,7 +76,7 @@ impl TransactionTable {
     pub fn init(
         &mut self,
         id: &str,
-        init: &Initialisation,
+        init: &Initialization,
         request: RequestId,
         effects: &mut Effects,
     ) {

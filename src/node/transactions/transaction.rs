@@ -50,7 +50,7 @@ pub enum Step {
 
 /// InitProducerId.
 #[derive(Debug, Clone, Copy)]
-pub struct Initialisation {
+pub struct Initialization {
     pub timeout_ms: i32,
     /// The producer that continues after an error (KIP-360).
     pub known: Option<Producer>,
@@ -82,7 +82,7 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    pub fn new(init: &Initialisation) -> Self {
+    pub fn new(init: &Initialization) -> Self {
         let value = TransactionValue {
             producer_id: init.new_id,
             previous_id: NO_PRODUCER_ID,
@@ -125,7 +125,7 @@ impl Transaction {
     }
 
     /// Starts a producer session. An open transaction of the previous one is aborted first.
-    pub fn init(&self, init: &Initialisation, now_ms: i64) -> Result<Step, ResponseError> {
+    pub fn init(&self, init: &Initialization, now_ms: i64) -> Result<Step, ResponseError> {
         if self.is_changing {
             return Err(ResponseError::ConcurrentTransactions);
         }
@@ -151,7 +151,7 @@ impl Transaction {
             || (known.id == self.stored.previous_id && known.is_exhausted())
     }
 
-    fn next_session(&self, init: &Initialisation, now_ms: i64) -> Result<Change, ResponseError> {
+    fn next_session(&self, init: &Initialization, now_ms: i64) -> Result<Change, ResponseError> {
         let current = self.producer();
         let known = init.known.map(|known| known.epoch);
         let needs_id = current.is_exhausted() && known.is_none_or(|epoch| epoch == current.epoch);
@@ -212,7 +212,7 @@ impl Transaction {
 
     /// Aborts the open transaction, and fences its producer with a higher epoch. The client has to
     /// repeat its request, because the markers have to be written first.
-    fn fence(&self, init: &Initialisation, now_ms: i64) -> Change {
+    fn fence(&self, init: &Initialization, now_ms: i64) -> Change {
         let mut change = self.abort(now_ms);
         // The next epoch would be that of the producer's own EndTxn. If the producer sent one, it
         // would look like a repetition and succeed. So the new epoch is one higher.

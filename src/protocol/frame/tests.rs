@@ -164,7 +164,7 @@ fn bytes_of_other_protocols_are_refused() {
 }
 
 #[test]
-fn transactional_produce_requests_are_recognised() {
+fn transactional_produce_requests_are_recognized() {
     let request = ProduceRequest::default().with_transactional_id(None);
     let id = TransactionalId(StrBytes::from_static_str(""));
     let transactional = request.clone().with_transactional_id(Some(id));

@@ -12,7 +12,7 @@ use crate::supervisor::traffic::{BatchResult, IncidentKind, Partition, SentBatch
 
 /// A client that is killed within this time after a failure may have been about to retry. Clients
 /// wait for up to a second before they reconnect, and as long again before they retry.
-const RETRY_WITHIN: Duration = Duration::from_secs(2);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Where the records are that some attempt sent without an ack.
 #[derive(Default)]
@@ -218,13 +218,13 @@ impl<'a> ProducerCheck<'a> {
             .iter()
             .filter(|period| period.fault == Fault::ApplicationKill);
         let kill =
-            kills.find(|kill| (batch.sent..batch.ended + RETRY_WITHIN).contains(&kill.began));
+            kills.find(|kill| (batch.sent..batch.ended + RETRY_TIMEOUT).contains(&kill.began));
         // A client that goes on with other records has given up. Without idempotence they may overtake a retry.
         let retried_by = batch.ended
             + if batch.idempotent {
                 Duration::ZERO
             } else {
-                RETRY_WITHIN / 2
+                RETRY_TIMEOUT / 2
             };
         kill.is_some_and(|kill| {
             !self.acked_later(batch).any(|it| {
@@ -359,7 +359,7 @@ impl<'a> ProducerCheck<'a> {
                 .iter()
                 .rev();
             for error in before.take_while(|at| **at > last_ack) {
-                if *error + RETRY_WITHIN < since {
+                if *error + RETRY_TIMEOUT < since {
                     break;
                 }
                 since = *error;

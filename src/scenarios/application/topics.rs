@@ -21,7 +21,7 @@ use crate::supervisor::traffic::{Partition, Traffic, digest};
 
 /// Topics are quiet when their ends stay the same for this long. Consumers wait as long in a fetch.
 const QUIET: Duration = Duration::from_millis(500);
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const FETCH: FetchOptions = FetchOptions {
     bytes: 0,
     wait: Duration::ZERO,
@@ -120,7 +120,7 @@ impl TopicReader {
         Self {
             brokers: brokers.collect(),
             limit: spec.engine.progress_within() + spec.settings.election_delay(),
-            timeout: spec.engine.request_timeout(ANSWER_WITHIN),
+            timeout: spec.engine.request_timeout(ANSWER_TIMEOUT),
         }
     }
 

@@ -62,11 +62,11 @@ fn look<T>(run: &ScenarioRun, look: impl FnOnce(&History) -> Option<T>) -> Resul
 /// Returns the time of SIGTERM, the time of the exit and the exit status.
 fn end_of(history: &History, stop: FaultNumber, node: NodeId) -> Option<(Micros, Micros, String)> {
     let mut faults = history.faults.iter();
-    let signalled = faults.find(|fault| fault.began.fault == stop)?.began.at;
+    let signaled = faults.find(|fault| fault.began.fault == stop)?.began.at;
     let mut events = history.nodes.iter();
     events.find_map(|event| match &event.change {
-        NodeChange::Exited { status, .. } if event.node == node && event.at >= signalled => {
-            Some((signalled, event.at, status.clone()))
+        NodeChange::Exited { status, .. } if event.node == node && event.at >= signaled => {
+            Some((signaled, event.at, status.clone()))
         }
         _ => None,
     })
@@ -77,10 +77,10 @@ fn exit_code(run: &ScenarioRun) -> i32 {
 }
 
 fn ended_well(run: &ScenarioRun, stop: FaultNumber, node: NodeId) -> Result<(), Unmet> {
-    let (signalled, ended, status) = look(run, |history| end_of(history, stop, node))?;
-    let took = ended.since(signalled);
+    let (signaled, ended, status) = look(run, |history| end_of(history, stop, node))?;
+    let took = ended.since(signaled);
     let is_clean = format!("{status} ").starts_with(&format!("exit code {} ", exit_code(run)));
-    if is_clean && took <= run.extended(run.plan.engine.stop_grace(), signalled) {
+    if is_clean && took <= run.extended(run.plan.engine.stop_grace(), signaled) {
         return Ok(());
     }
     Err(unmet!("{status} after {:.0} ms", millis(took)))
@@ -92,24 +92,24 @@ fn handed_over(
     stop: FaultNumber,
     (old, partition): (NodeId, TopicPartition),
 ) -> Result<(), Unmet> {
-    let (signalled, ended, _) = look(run, |history| end_of(history, stop, old))?;
+    let (signaled, ended, _) = look(run, |history| end_of(history, stop, old))?;
     let moved = look(run, |history| {
         let mut reported = history.metadata_of(partition);
         let reported = reported.find_map(|(response, seen)| {
             let moved = seen.leader.is_some_and(|leader| leader != old);
-            (response.at >= signalled && moved).then_some(response.at)
+            (response.at >= signaled && moved).then_some(response.at)
         });
         let mut attempts = history.attempts.iter();
         let served = attempts.find_map(|attempt| {
             let elsewhere = attempt.partition == partition && attempt.broker != old;
-            (elsewhere && attempt.answered >= signalled && attempt.is_acked())
+            (elsewhere && attempt.answered >= signaled && attempt.is_acked())
                 .then_some(attempt.answered)
         });
         reported.into_iter().chain(served).min()
     })?;
     // On a busy machine the run may notice the new leader late, so allow for the machine's measured
     // delays.
-    if moved.since(ended) <= run.extended(Duration::ZERO, signalled) {
+    if moved.since(ended) <= run.extended(Duration::ZERO, signaled) {
         return Ok(());
     }
     Err(unmet!(

@@ -25,7 +25,7 @@ pub const SCENARIO: Scenario = Scenario {
 };
 
 /// Longest time from the last ack until every node finds all records.
-const DRAINED_WITHIN: Duration = Duration::from_secs(15);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let searchable = [("searchable.enabled", "true")];
@@ -45,7 +45,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     cut_off(run, &logs).await?;
 
     run.finish().await?;
-    run.search_all(&logs, DRAINED_WITHIN).await
+    run.search_all(&logs, DRAIN_TIMEOUT).await
 }
 
 /// Isolates a leader. Search must never return records that the leader appends without a majority.

@@ -25,7 +25,7 @@ use crate::scenarios::machine::unnamed_file;
 use crate::scenarios::workload::Brokers;
 use crate::supervisor::{ExitWatcher, escape, shell_command};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// An error shows this many bytes of a command's stderr.
 const SHOWN: usize = 1024;
 
@@ -158,7 +158,7 @@ impl RemoteNodes {
         Self {
             commands,
             brokers,
-            timeout: engine.request_timeout(ANSWER_WITHIN),
+            timeout: engine.request_timeout(ANSWER_TIMEOUT),
             watchers: Arc::default(),
         }
     }

@@ -21,9 +21,9 @@ use crate::supervisor::{
 pub use commands::{FaultCommands, RemoteNodes};
 
 /// Time limit for a probe over a link that should work, on a busy machine.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait until a node has a new process, on a busy machine.
-const SPAWNED_WITHIN: Duration = Duration::from_secs(3);
+const SPAWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub enum Injector {
@@ -350,7 +350,7 @@ impl Nemesis {
 
     async fn running(&self, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let handle = self.handle()?;
-        until("killed nodes start", SPAWNED_WITHIN, async || {
+        until("killed nodes start", SPAWN_TIMEOUT, async || {
             let status = handle.nodes().await?;
             let down = nodes
                 .iter()
@@ -367,8 +367,8 @@ impl Nemesis {
     ) -> Result<(), ScenarioError> {
         for (from, to) in edges {
             let handle = self.handle()?;
-            until(what, ANSWER_WITHIN, async || {
-                let answered = handle.probe_link(*from, *to, ANSWER_WITHIN).await;
+            until(what, ANSWER_TIMEOUT, async || {
+                let answered = handle.probe_link(*from, *to, ANSWER_TIMEOUT).await;
                 answered.map_err(|why| unmet!("{from} to {to}: {why}"))
             })
             .await?;

@@ -1,7 +1,7 @@
 //! The printed summary as lines of spans, each with a [`SpanStyle`] from which `cli` chooses a
-//! colour.
+//! color.
 //!
-//! Every result is shown as a word and a symbol, so that it can be read without colours.
+//! Every result is shown as a word and a symbol, so that it can be read without colors.
 
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
 use super::text::{distribution, one_line, seconds, several, title, value};
@@ -9,7 +9,7 @@ use crate::model::Invariant;
 use crate::scenarios::checker::Conclusion;
 use crate::scenarios::metrics::{Metric, Unit};
 
-/// The meaning of a span, from which `cli` chooses a colour.
+/// The meaning of a span, from which `cli` chooses a color.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SpanStyle {
     Plain,

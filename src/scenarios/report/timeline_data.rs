@@ -16,13 +16,13 @@ const LONGEST_DETAIL: Duration = Duration::from_secs(3);
 /// The load chart counts records in bins of this width in µs.
 pub const BIN: u64 = 10_000;
 /// Maximum number of bins in the load chart, for a run of one hour.
-const MOST_BINS: usize = 360_000;
+const MAX_BINS: usize = 360_000;
 /// Approximate maximum number of windows in the latency chart. A longer run has wider windows.
 const WINDOWS: u64 = 240;
 /// Minimum width of a window in the latency chart, in µs.
 const NARROWEST: u64 = 50_000;
 /// Maximum number of partitions that have a row in the timeline.
-const MOST_LEADERS: usize = 9;
+const MAX_LEADERS: usize = 9;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderChange {
@@ -42,10 +42,10 @@ pub struct TimelineData {
     pub changes: Vec<LeaderChange>,
     pub nodes: Vec<TimelineRow>,
     pub leaders: Vec<TimelineRow>,
-    /// Number of partitions that are left out of `leaders`, which has at most [`MOST_LEADERS`]
+    /// Number of partitions that are left out of `leaders`, which has at most [`MAX_LEADERS`]
     /// rows.
     pub more_leaders: usize,
-    /// A node's index in this list selects its colour.
+    /// A node's index in this list selects its color.
     pub palette: Vec<NodeId>,
 }
 
@@ -144,7 +144,7 @@ impl LoadSeries {
     fn of(history: &History, palette: &[NodeId]) -> Self {
         let ends = history.attempts.iter().map(|attempt| attempt.answered.0);
         let bins = ends.max().map_or(0, |last| (last / BIN) as usize + 1);
-        let bins = bins.min(MOST_BINS);
+        let bins = bins.min(MAX_BINS);
         let mut load = Self {
             acked: vec![vec![0; bins]; palette.len()],
             missed: vec![0; bins],
@@ -374,7 +374,7 @@ fn leaders(
         })
     });
     let mut rows: Vec<TimelineRow> = rows.collect();
-    let left_out = rows.len().saturating_sub(MOST_LEADERS);
-    rows.truncate(MOST_LEADERS);
+    let left_out = rows.len().saturating_sub(MAX_LEADERS);
+    rows.truncate(MAX_LEADERS);
     (rows, left_out)
 }

@@ -17,12 +17,12 @@ use crate::scenarios::workload::{LoadTopic, Replica, Workload, write_probe};
 use crate::supervisor::has_all_classes;
 
 /// Time limit for replicas to appear and become complete, and for a node to seal a segment.
-const COMPLETE_WITHIN: Duration = Duration::from_secs(20);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for the expiry of old records. The load must fill several segments first.
-const EXPIRED_WITHIN: Duration = Duration::from_secs(40);
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(40);
 /// Bytes of a small segment, see `SMALL_SEGMENTS`.
 const SMALL_SEGMENT: usize = 1 << 20;
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Partition 0 of the topic that [`ScenarioRun::wait_until_usable`] creates. A [`TopicPartition`] contains the
 /// topic's number in the history. This topic is not in the history, so `u32::MAX` stands for it.
@@ -37,13 +37,17 @@ impl ScenarioRun {
     pub async fn all_complete(&self) -> Result<(), ScenarioError> {
         self.step("waiting until all replicas are complete");
         let mut goal = BTreeMap::new();
-        until("every replica is complete", COMPLETE_WITHIN, async || {
-            let nodes = self.node_statuses().await?;
-            if goal.is_empty() {
-                goal = high_watermarks(&nodes);
-            }
-            nodes.iter().try_for_each(|node| is_complete(node, &goal))
-        })
+        until(
+            "every replica is complete",
+            COMPLETION_TIMEOUT,
+            async || {
+                let nodes = self.node_statuses().await?;
+                if goal.is_empty() {
+                    goal = high_watermarks(&nodes);
+                }
+                nodes.iter().try_for_each(|node| is_complete(node, &goal))
+            },
+        )
         .await
     }
 
@@ -54,7 +58,7 @@ impl ScenarioRun {
         let dir = self.nemesis()?.handle()?.dir().node_data(node);
         until_now(
             "the node has files of every class",
-            COMPLETE_WITHIN,
+            COMPLETION_TIMEOUT,
             || match has_all_classes(&dir) {
                 Ok(true) => Ok(()),
                 Ok(false) => Err(unmet!("{node} has not sealed a segment")),
@@ -139,7 +143,7 @@ impl ScenarioRun {
 
     pub async fn records_expire(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until old records expire");
-        until("old records expire", EXPIRED_WITHIN, async || {
+        until("old records expire", EXPIRY_TIMEOUT, async || {
             let nodes = self.node_statuses().await?;
             let partitions = nodes.iter().flat_map(|node| &node.partitions);
             let mut own = partitions.filter(|partition| partition.topic == *topic.name);
@@ -162,7 +166,7 @@ impl ScenarioRun {
         self.step("waiting until the nodes have their replicas");
         until(
             "restarted nodes have their replicas",
-            COMPLETE_WITHIN,
+            COMPLETION_TIMEOUT,
             async || {
                 let partitions = self.partitions_of(nodes, topic).await?;
                 match nodes.len() * topic.partitions as usize {
@@ -240,7 +244,7 @@ impl ScenarioRun {
 }
 
 pub async fn node_status(node: NodeId, addr: SocketAddr) -> Result<NodeStatus, Unmet> {
-    let answer = http::get(addr, "/status", ANSWER_WITHIN).await;
+    let answer = http::get(addr, "/status", ANSWER_TIMEOUT).await;
     let (_, body) = answer.map_err(|error| unmet!("{node}: {error}"))?;
     serde_json::from_slice(&body).map_err(|error| unmet!("{node}: {error}"))
 }
@@ -419,7 +423,7 @@ impl ScenarioRun {
     pub async fn metrics_answer(&self) -> Result<(), ScenarioError> {
         until("every metrics port answers", self.limit(), async || {
             for (node, addr) in &self.cluster.metrics {
-                let answer = http::get(*addr, "/metrics", ANSWER_WITHIN).await;
+                let answer = http::get(*addr, "/metrics", ANSWER_TIMEOUT).await;
                 let (code, body) = answer.map_err(|error| unmet!("{node}: {error}"))?;
                 if code != 200 || body.is_empty() {
                     return Err(unmet!("{node} answers {code} with {} bytes", body.len()));

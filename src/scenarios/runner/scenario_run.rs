@@ -24,7 +24,7 @@ use crate::scenarios::workload::{LoadTopic, Replica, RunContext, Workload, abort
 /// If the cluster was running before the scenario, its supervisor ends each fault after this time,
 /// in case the scenario is killed. This is longer than any fault of a scenario.
 const MAX_FAULT_DURATION: Duration = Duration::from_mins(1);
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running scenario and its cluster.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl ScenarioRun {
 
     /// The timeout of a request that is not part of the load.
     pub fn timeout(&self) -> Duration {
-        self.context.recorder.timeout(ANSWER_WITHIN)
+        self.context.recorder.timeout(ANSWER_TIMEOUT)
     }
 
     pub fn nodes(&self) -> Vec<NodeId> {

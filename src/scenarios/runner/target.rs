@@ -25,7 +25,7 @@ use crate::supervisor::{
 };
 
 /// Time limit for a running cluster to respond when the scenario connects to it.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
 pub enum Target {
@@ -77,7 +77,7 @@ pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
         Target::Fresh(nodes) => Ok((1..=u64::from(*nodes)).map(NodeId).collect()),
         Target::Named(name) => Ok(locate(&plan.user_dirs, name)?.node_ids().collect()),
         Target::Foreign(addrs, _) => {
-            let (_, view) = bootstrap::any(addrs, ANSWER_WITHIN).await?;
+            let (_, view) = bootstrap::any(addrs, ANSWER_TIMEOUT).await?;
             Ok(view.brokers.iter().map(|broker| broker.id).collect())
         }
     }
@@ -106,7 +106,7 @@ impl RunPlan {
                 };
                 let register = |addr: &SocketAddr| profile.clone().register(*addr);
                 addrs.iter().for_each(register);
-                let (_, view) = bootstrap::any(addrs, ANSWER_WITHIN).await?;
+                let (_, view) = bootstrap::any(addrs, ANSWER_TIMEOUT).await?;
                 let listed = view.brokers.iter().filter_map(|broker| broker.addr);
                 listed.inspect(register).collect()
             }
@@ -122,7 +122,7 @@ impl RunPlan {
 
 /// The shortest of three round trips. `None` if the broker does not answer.
 async fn round_trip(addr: SocketAddr) -> Option<Duration> {
-    let admin = Admin::connect(addr, ANSWER_WITHIN).await.ok()?;
+    let admin = Admin::connect(addr, ANSWER_TIMEOUT).await.ok()?;
     let mut shortest = Duration::MAX;
     for _ in 0..3 {
         let sent = Instant::now();
@@ -140,7 +140,7 @@ impl TargetCluster {
             Target::Named(name) => {
                 let handle = ClusterHandle::connect(&plan.user_dirs, name).await?;
                 let handle = handle.pinned().await?;
-                let status = handle.wait_ready(ANSWER_WITHIN).await?;
+                let status = handle.wait_ready(ANSWER_TIMEOUT).await?;
                 for node in &status.nodes {
                     note(recorder, node.id, NodeChange::Ready);
                 }
@@ -216,7 +216,7 @@ impl TargetCluster {
     }
 
     async fn foreign(addrs: &[SocketAddr]) -> Result<Self, ScenarioError> {
-        let (_, view) = bootstrap::any(addrs, ANSWER_WITHIN).await?;
+        let (_, view) = bootstrap::any(addrs, ANSWER_TIMEOUT).await?;
         let known = view.brokers.iter();
         let known = known.filter_map(|broker| Some((broker.id, broker.addr?)));
         Ok(Self {

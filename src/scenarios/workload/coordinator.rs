@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::route::RETRY_PAUSE;
-use super::{ANSWER_WITHIN, RunContext};
+use super::{ANSWER_TIMEOUT, RunContext};
 use crate::client::admin::{Admin, CoordinatorOf};
 use crate::client::{Api, CallError, Connection, ErrorCode};
 use crate::model::NodeId;
@@ -55,7 +55,7 @@ impl CoordinatorClient {
     ) -> FinalAnswer<R::Answer> {
         let mut is_repeated = false;
         loop {
-            let timeout = self.context.recorder.timeout(ANSWER_WITHIN);
+            let timeout = self.context.recorder.timeout(ANSWER_TIMEOUT);
             if let Ok((broker, connection)) = self.connection().await {
                 let answer = connection.call(request.clone(), timeout).await;
                 let known = answer.map(|answer| (code(&answer), answer));
@@ -95,7 +95,7 @@ impl CoordinatorClient {
     async fn connection(&mut self) -> Result<(NodeId, &Connection), CallError> {
         if self.connected.is_none() {
             self.attempts += 1;
-            let timeout = self.context.recorder.timeout(ANSWER_WITHIN);
+            let timeout = self.context.recorder.timeout(ANSWER_TIMEOUT);
             let brokers = &self.context.brokers;
             let next = brokers.values().nth(self.attempts % brokers.len());
             let admin = Admin::connect(*next.expect("a cluster has a broker"), timeout).await?;

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use super::{ANSWER_WITHIN, RunContext};
+use super::{ANSWER_TIMEOUT, RunContext};
 use crate::client::admin::{Admin, ProducerIdentity};
 use crate::client::producer::Acks;
 use crate::client::{CallError, ClientError};
-use crate::model::defaults::PROGRESS_WITHIN;
+use crate::model::defaults::PROGRESS_TIMEOUT;
 use crate::scenarios::error::{ScenarioError, Unmet, until};
 
 /// A new producer id from the first of these brokers that returns one. Apache Kafka rejects the first
@@ -23,7 +23,7 @@ pub async fn identity(
     let mut brokers = brokers.into_iter().cycle();
     until(
         "a broker returns a producer id",
-        context.recorder.timeout(PROGRESS_WITHIN),
+        context.recorder.timeout(PROGRESS_TIMEOUT),
         async move || {
             let addr = brokers.next().ok_or("there are no brokers")?;
             identity_from(context, addr).await.map_err(Unmet::from)
@@ -37,7 +37,7 @@ pub async fn identity_from(
     context: &RunContext,
     addr: SocketAddr,
 ) -> Result<ProducerIdentity, CallError> {
-    let admin = Admin::connect(addr, context.recorder.timeout(ANSWER_WITHIN)).await?;
+    let admin = Admin::connect(addr, context.recorder.timeout(ANSWER_TIMEOUT)).await?;
     let identity = admin.init_producer_id().await?;
     if identity.id < 0 || identity.epoch < 0 {
         return Err(ClientError::malformed(addr, "a negative producer id or epoch").into());

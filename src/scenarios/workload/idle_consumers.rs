@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::tasks::resume_panic;
-use super::{ANSWER_WITHIN, RunContext, fetched, write_probe};
+use super::{ANSWER_TIMEOUT, RunContext, fetched, write_probe};
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use crate::client::{ClientError, Connection};
 use crate::scenarios::error::{ScenarioError, unmet, until};
@@ -75,14 +75,16 @@ async fn wait_for_record(broker: SocketAddr, topic: String) {
 }
 
 async fn fetch_first_record(broker: SocketAddr, topic: &str) -> Result<(), ClientError> {
-    let connection = Connection::open(broker, ANSWER_WITHIN).await?;
+    let connection = Connection::open(broker, ANSWER_TIMEOUT).await?;
     let start = Position {
         partition: 0,
         offset: 0,
     };
     loop {
         let request = fetch_request(topic, &[start], FETCH);
-        let response = connection.call(request, FETCH.wait + ANSWER_WITHIN).await?;
+        let response = connection
+            .call(request, FETCH.wait + ANSWER_TIMEOUT)
+            .await?;
         match fetched(response, topic, 0).map(|data| data.records.unwrap_or_default()) {
             Ok(records) if records.is_empty() => {}
             Ok(_) => return Ok(()),

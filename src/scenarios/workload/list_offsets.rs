@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{ANSWER_WITHIN, RunContext};
+use super::{ANSWER_TIMEOUT, RunContext};
 use crate::client::admin::{Admin, OffsetSpec};
 use crate::model::NodeId;
 use crate::scenarios::history::{Event, LogEnd, TopicPartition};
@@ -25,7 +25,7 @@ pub async fn poll(context: RunContext, node: NodeId, topic: Arc<str>, partition:
     loop {
         ticks.tick().await;
         let Some(broker) = &connected else {
-            connected = Admin::connect(context.brokers[&node], recorder.timeout(ANSWER_WITHIN))
+            connected = Admin::connect(context.brokers[&node], recorder.timeout(ANSWER_TIMEOUT))
                 .await
                 .ok();
             continue;

@@ -411,7 +411,7 @@ fn commit_outcome(
     }
 }
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of the consumer group that reads a topic.
 pub fn group_of(topic: &LoadTopic) -> String {
@@ -425,7 +425,7 @@ pub async fn committed_offsets(
     topic: &LoadTopic,
 ) -> Result<Vec<CommittedOffset>, Unmet> {
     let group = group_of(topic);
-    let timeout = recorder.timeout(ANSWER_WITHIN);
+    let timeout = recorder.timeout(ANSWER_TIMEOUT);
     let admin = Admin::connect(broker, timeout).await?;
     let found = admin.find_coordinator(CoordinatorOf::Group, &group).await?;
     let coordinator = Connection::open(found.addr, timeout).await?;

@@ -15,7 +15,7 @@ use crate::scenarios::history::{Event, MetadataSeen, PartitionSeen, TopicPartiti
 /// Polling interval. Election times cannot be measured more precisely than this.
 const ASK_EVERY: Duration = Duration::from_millis(5);
 /// Timeout of a metadata request. After a timeout, the next request uses a new connection.
-const ANSWER_WITHIN: Duration = Duration::from_millis(250);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub struct MetadataObserver {
@@ -52,7 +52,9 @@ impl MetadataObserver {
     async fn ask(&self, admin: Option<Admin>) -> Result<(Admin, MetadataSeen), CallError> {
         let admin = match admin {
             Some(admin) => admin,
-            None => Admin::connect(self.addr, self.context.recorder.timeout(ANSWER_WITHIN)).await?,
+            None => {
+                Admin::connect(self.addr, self.context.recorder.timeout(ANSWER_TIMEOUT)).await?
+            }
         };
         let view = admin.metadata(None).await?;
         self.note_leaders(&view);

@@ -92,7 +92,7 @@ const NEW_PRODUCER_RATE: f64 = 10.0;
 /// The history identifies a client's connections by number. For each partition of a producer, the
 /// numbers start at another multiple of this, so that they do not overlap.
 const CONNECTIONS: u32 = 100_000;
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Shared by all clients of a scenario.
 #[derive(Debug, Clone)]
@@ -461,7 +461,7 @@ impl Workload {
         // Give the members time to leave their consumer group. Each of their waits is shorter than
         // this, or is interrupted by `stop`.
         let ended = async { tokio::join!(join(&mut self.members), join(&mut self.pollers)) };
-        drop(tokio::time::timeout(ANSWER_WITHIN, ended).await);
+        drop(tokio::time::timeout(ANSWER_TIMEOUT, ended).await);
         abort(&mut self.pollers).await;
         abort(&mut self.members).await;
     }

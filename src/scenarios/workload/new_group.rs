@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::member::TIMEOUTS;
-use super::{ANSWER_WITHIN, LoadTopic, Recorder};
+use super::{ANSWER_TIMEOUT, LoadTopic, Recorder};
 use crate::client::group::{Member, MemberTimeouts, Membership, MembershipError};
 use crate::scenarios::error::{Unmet, unmet};
 use crate::scenarios::history::Micros;
@@ -40,7 +40,7 @@ impl NewGroup {
     pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.
-            answer: self.recorder.timeout(ANSWER_WITHIN),
+            answer: self.recorder.timeout(ANSWER_TIMEOUT),
             join: self.recorder.timeout(TIMEOUTS.join),
             ..TIMEOUTS
         };

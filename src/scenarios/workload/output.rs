@@ -11,7 +11,7 @@ use super::partition_producer::Producer;
 use super::recorder::PendingEntry;
 use super::route::{BrokerRotation, RETRY_PAUSE};
 use super::session::ProcessorConfig;
-use super::{ANSWER_WITHIN, CONNECTIONS, attributes};
+use super::{ANSWER_TIMEOUT, CONNECTIONS, attributes};
 use crate::client::InVersion;
 use crate::client::admin::ProducerIdentity;
 use crate::client::producer::{Acks, produce_request};
@@ -102,7 +102,7 @@ impl Output {
             &self.config.output.name,
             batches,
             Acks::All,
-            self.config.context.recorder.timeout(ANSWER_WITHIN),
+            self.config.context.recorder.timeout(ANSWER_TIMEOUT),
         )
     }
 
@@ -139,7 +139,7 @@ impl Output {
         let mut pending = PendingEntry::new(&context.recorder, attempt);
         let answer = line
             .connection
-            .call(request, context.recorder.timeout(ANSWER_WITHIN))
+            .call(request, context.recorder.timeout(ANSWER_TIMEOUT))
             .await;
         let (outcome, decision) =
             outcome::classify(&answer, &self.config.output.name, self.partition.1);

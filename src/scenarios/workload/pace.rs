@@ -12,11 +12,11 @@ const PER_SECOND: f64 = if cfg!(debug_assertions) {
 };
 /// Maximum number of bytes a second for each partition. A laptop's disk can write this much on all
 /// replicas.
-const MOST_BYTES: f64 = 2_097_152.0;
+const MAX_BYTES: f64 = 2_097_152.0;
 
 /// The full load on a partition, in records per second, for values of `size` bytes.
 pub fn per_second(size: usize) -> f64 {
-    PER_SECOND.min(MOST_BYTES / size as f64)
+    PER_SECOND.min(MAX_BYTES / size as f64)
 }
 
 /// Whether records become due; shared by all producers of a workload.

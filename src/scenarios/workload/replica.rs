@@ -42,7 +42,7 @@ const READ_COMMITTED: i8 = 1;
 /// Pause between two fetches of [`Replica::read_stable_on`].
 const STABLE_EVERY: Duration = Duration::from_millis(20);
 /// Timeout of a request. A fetch may return some megabytes on a busy machine.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The replica of a partition on a node.
 #[derive(Debug, Clone, Copy)]
@@ -107,7 +107,7 @@ impl Replica<'_> {
         let answer = connection
             .call(
                 self.request(start, SMALL_FETCH),
-                self.context.recorder.timeout(ANSWER_WITHIN),
+                self.context.recorder.timeout(ANSWER_TIMEOUT),
             )
             .await?;
         let data = fetched(answer, self.topic, self.partition.1)
@@ -231,7 +231,7 @@ impl ReplicaReadState {
         let request = request.with_isolation_level(self.isolation_level);
         let sent = replica.context.recorder.now();
         let answer = connection
-            .call(request, replica.context.recorder.timeout(ANSWER_WITHIN))
+            .call(request, replica.context.recorder.timeout(ANSWER_TIMEOUT))
             .await?;
         self.connection = Some(connection);
         let data = fetched(answer, replica.topic, replica.partition.1).map_err(|code| {
@@ -269,8 +269,8 @@ fn append(all: &mut Records, more: &Records) {
 async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, Unmet> {
     let addr = context.brokers.get(&node).copied();
     let addr = addr.ok_or_else(|| unmet!("{node} is not a known broker"))?;
-    let dialled = Connection::open(addr, context.recorder.timeout(ANSWER_WITHIN)).await;
-    dialled.map_err(Unmet::from)
+    let dialed = Connection::open(addr, context.recorder.timeout(ANSWER_TIMEOUT)).await;
+    dialed.map_err(Unmet::from)
 }
 
 /// Checks that `leader` accepts writes: sends one record to partition 0 of a topic that is not in
@@ -294,12 +294,12 @@ pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> R
         topic,
         [(0, builder.build())],
         Acks::All,
-        context.recorder.timeout(ANSWER_WITHIN),
+        context.recorder.timeout(ANSWER_TIMEOUT),
     );
     let connection = dial(context, leader).await;
     let connection = connection.map_err(|error| unmet!("{leader}: {error}"))?;
     let answer = connection
-        .call(request, context.recorder.timeout(ANSWER_WITHIN))
+        .call(request, context.recorder.timeout(ANSWER_TIMEOUT))
         .await;
     let answer = answer.map_err(|error| unmet!("{leader}: {error}"))?;
     match produced(&answer, topic, 0) {

@@ -62,7 +62,7 @@ pub struct BrokerRotation {
     lines: BTreeMap<NodeId, NumberedConnection>,
     silent: SilentBrokers,
     pub connect_within: Duration,
-    dialled: u32,
+    dialed: u32,
     /// The number of this partition's first connection, minus 1. Connections for other partitions
     /// of the client have other numbers.
     base: u32,
@@ -80,7 +80,7 @@ impl BrokerRotation {
             lines: BTreeMap::new(),
             silent,
             connect_within: ATTEMPT_TIMEOUT,
-            dialled: 0,
+            dialed: 0,
             base,
         }
     }
@@ -103,8 +103,8 @@ impl BrokerRotation {
         if !self.lines.contains_key(&at) {
             let connection = Connection::open(self.brokers[&at], self.connect_within).await;
             let connection = connection.inspect_err(|error| self.note_failure(error))?;
-            self.dialled += 1;
-            let number = self.base + self.dialled;
+            self.dialed += 1;
+            let number = self.base + self.dialed;
             self.lines
                 .insert(at, NumberedConnection { connection, number });
         }

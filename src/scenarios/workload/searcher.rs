@@ -24,17 +24,17 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 /// Maximum number of records that a search for the newest records returns.
 const NEWEST: usize = 50;
 /// Time limit of a background search for the newest records.
-const SAMPLE_WITHIN: Duration = Duration::from_millis(200);
+const SAMPLE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Time limit of a search for the newest records in [`Searcher::read_newest`]. It is longer than in
 /// the background, because the scenario waits for the result.
-const NEWEST_WITHIN: Duration = Duration::from_secs(3);
+const NEWEST_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a scenario waits until a node has indexed its newest records.
-const INDEXED_WITHIN: Duration = Duration::from_secs(12);
+const INDEXING_TIMEOUT: Duration = Duration::from_secs(12);
 /// The client waits for a response this much longer than the time limit of the search. A node may
 /// wait for unreachable nodes until that limit, and only then respond without them.
 const WAITS_FOR_OTHERS: Duration = Duration::from_millis(400);
 /// Timeout of one request when all records are read.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of offsets in one request.
 const PAGE: usize = 5_000;
 /// Pause before a page is requested again because some of its records were not found yet.
@@ -107,16 +107,16 @@ impl Searcher {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         for partition in self.topic.all().collect::<Vec<_>>().into_iter().cycle() {
             ticks.tick().await;
-            self.sample(partition, SAMPLE_WITHIN).await;
+            self.sample(partition, SAMPLE_TIMEOUT).await;
         }
     }
 
     /// Searches for the newest records of every partition. Repeats this until the node has indexed
     /// all of its records, or rejects the search.
     pub async fn read_newest(&self) {
-        let deadline = Instant::now() + INDEXED_WITHIN;
+        let deadline = Instant::now() + INDEXING_TIMEOUT;
         let read = async |partition| {
-            while self.sample(partition, NEWEST_WITHIN).await && Instant::now() < deadline {
+            while self.sample(partition, NEWEST_RECORD_TIMEOUT).await && Instant::now() < deadline {
                 tokio::time::sleep(AGAIN).await;
             }
         };
@@ -192,7 +192,7 @@ impl Searcher {
         let page = format!("sort=_offset:asc&size={}", PAGE + 1);
         let expected = PAGE.min((end - start) as usize);
         loop {
-            let answer = self.ask(&query, &page, ANSWER_WITHIN).await;
+            let answer = self.ask(&query, &page, ANSWER_TIMEOUT).await;
             let found = answer.and_then(|SearchResponse { shards, hits, .. }| match shards {
                 Shards { failed: 0, .. } => Ok(hits.hits),
                 _ => Err(SearchError::Partial(shards)),

@@ -12,7 +12,7 @@ use crate::model::Engine;
 use crate::supervisor::api::{
     ClusterEvent, ClusterStatus, Command, ControlError, ControlErrorCode,
 };
-use crate::supervisor::relay::clients::recorder::SharedRecorder;
+use crate::supervisor::relay::kafka::recorder::SharedRecorder;
 use crate::supervisor::relay::peers::link_probe::RelayProbe;
 use crate::supervisor::state_dir::ClusterDir;
 

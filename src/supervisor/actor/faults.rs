@@ -11,7 +11,7 @@ use crate::supervisor::api::{
     ActiveFault, ClusterEvent, ControlError, ControlErrorCode, DiskFault, Fault, FaultError,
     FaultId, NodeState, Problem, ProcessFault,
 };
-use crate::supervisor::relay::clients::no_client_links;
+use crate::supervisor::relay::kafka::no_client_links;
 
 /// The most network faults at one time. The others are limited by the number of nodes.
 const MAX_FAULTS: usize = 64;

@@ -28,7 +28,7 @@ use super::api::{
 };
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use super::process::spawn::Spawner;
-use super::relay::clients::ClientRelays;
+use super::relay::kafka::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::prepare::PreparedCluster;
 use super::state_dir::{ClaimedDir, DirectoryError};

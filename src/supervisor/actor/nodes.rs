@@ -16,7 +16,7 @@ use crate::supervisor::engine::poll::NodePoller;
 use crate::supervisor::probe;
 use crate::supervisor::process::event::NodeEvent;
 use crate::supervisor::process::task::{self, MAX_COMMANDS};
-use crate::supervisor::relay::clients::ClientRelays;
+use crate::supervisor::relay::kafka::ClientRelays;
 use crate::supervisor::state_dir::DirectoryError;
 
 #[derive(Debug, thiserror::Error)]

@@ -16,7 +16,7 @@ use crate::supervisor::probe;
 
 /// How long to wait for a new leader after a paused leader has been resumed (`pause --for`). If the
 /// other nodes elected one during the pause, they report it within this time.
-const NAMED_WITHIN: Duration = Duration::from_millis(500);
+const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between two rounds of Metadata requests.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
@@ -145,7 +145,9 @@ impl ElectionMeasurement {
                 ..ElectionResult::default()
             };
         }
-        let ends = self.pause.map(|pause| pause.saturating_add(NAMED_WITHIN));
+        let ends = self
+            .pause
+            .map(|pause| pause.saturating_add(NEW_LEADER_TIMEOUT));
         let ends = ends.filter(|ends| *ends < limit);
         let within = ends.unwrap_or(limit);
         let found = timeout_at(began + within, self.next_leader(&mut status)).await;

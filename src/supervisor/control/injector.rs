@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::node_waits::{REAPED_WITHIN, wait, wait_started};
+use super::node_waits::{REAP_TIMEOUT, wait, wait_started};
 use crate::model::{Capability, NodeId, NodeStatus};
 use crate::supervisor::actor::Event;
 use crate::supervisor::actor::context::ControlContext;
@@ -29,11 +29,11 @@ use crate::supervisor::probe::{
 };
 
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
-const PAUSED_WITHIN: Duration = Duration::from_secs(3);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A broker that does not answer for this long counts as paused.
 const SILENT_FOR: Duration = Duration::from_millis(200);
 /// A node measures its disk once a second.
-const MEASURED_WITHIN: Duration = Duration::from_secs(10);
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 /// Injects faults at the same moment, and returns when they are proven. Fails if one is invalid, lacks its
@@ -109,7 +109,7 @@ pub async fn heal(
 }
 
 async fn revive(context: &mut ControlContext, nodes: Vec<NodeId>) -> Result<(), ControlError> {
-    let within = context.engine.stop_grace() + REAPED_WITHIN;
+    let within = context.engine.stop_grace() + REAP_TIMEOUT;
     context
         .command(Command::Act(NodeAction::Resume, nodes.clone()))
         .await?;
@@ -143,7 +143,7 @@ async fn wait_for_report(
             sleep(CHECK_EVERY).await;
         }
     };
-    timeout(MEASURED_WITHIN, reported).await.is_ok()
+    timeout(MEASUREMENT_TIMEOUT, reported).await.is_ok()
 }
 
 /// A fault that has begun, and is not proven yet.
@@ -201,7 +201,7 @@ impl Injection<'_> {
 
     async fn prove_exit(&mut self, node: NodeId) -> Result<Option<String>, ControlError> {
         let pid = self.before.nodes[node.position()].pid;
-        let within = self.context.engine.stop_grace() + REAPED_WITHIN;
+        let within = self.context.engine.stop_grace() + REAP_TIMEOUT;
         wait(&mut self.context, &[node], (within, "to exit"), |now| {
             now.pid.is_none() || now.pid != pid
         })
@@ -228,7 +228,7 @@ impl Injection<'_> {
         wait(
             &mut self.context,
             &[node],
-            (PAUSED_WITHIN, "to pause"),
+            (PAUSE_TIMEOUT, "to pause"),
             is_paused,
         )
         .await?;

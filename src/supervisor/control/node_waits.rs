@@ -12,7 +12,7 @@ use crate::supervisor::api::{
 };
 
 /// Timeout until a process has started, or has exited after its grace period.
-pub const REAPED_WITHIN: Duration = Duration::from_secs(10);
+pub const REAP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until the nodes are ready. If less than a majority of the cluster is running, they cannot
 /// become ready. Then this only waits until their processes have started.
@@ -26,7 +26,7 @@ pub async fn wait_started(
     };
     if status.nodes.iter().filter(runs).count() < status.nodes.len() / 2 + 1 {
         let started = |now: &NodeView| now.state.can_answer();
-        return wait(context, nodes, (REAPED_WITHIN, "to start"), started).await;
+        return wait(context, nodes, (REAP_TIMEOUT, "to start"), started).await;
     }
     let settled = |now: &NodeView| now.is_ready() || now.state == NodeState::Exited;
     let within = context.engine.ready_within();

@@ -30,8 +30,8 @@ use crate::supervisor::api::{
 };
 use crate::supervisor::probe;
 use crate::supervisor::process::lines::Lines;
-use crate::supervisor::relay::clients::no_client_links;
-use crate::supervisor::relay::clients::recorder::SharedRecorder;
+use crate::supervisor::relay::kafka::no_client_links;
+use crate::supervisor::relay::kafka::recorder::SharedRecorder;
 use crate::supervisor::startup::error::StartError;
 use crate::supervisor::state_dir::ClusterDir;
 use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
@@ -39,7 +39,7 @@ use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
 /// Maximum number of connections. More clients wait in the backlog.
 const MAX_CONNECTIONS: usize = 64;
 /// A client that does not read a response within this time is disconnected.
-const WRITE_WITHIN: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The bound socket of a cluster. Dropping it removes its file.
 #[derive(Debug)]
@@ -220,7 +220,7 @@ impl Client {
             }
         };
         let line = serde_json::to_string(&response)? + "\n";
-        timeout(WRITE_WITHIN, self.responses.write_all(line.as_bytes())).await?
+        timeout(WRITE_TIMEOUT, self.responses.write_all(line.as_bytes())).await?
     }
 
     async fn send_events(&mut self) -> io::Result<()> {

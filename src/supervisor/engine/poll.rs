@@ -15,7 +15,7 @@ use crate::supervisor::process::event::{NodeEvent, NodeProcessId, PolledState, P
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
 /// A JVM that has just started needs more than a second for its first answers.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct NodePoller {
     pub engine: Arc<ExternalEngine>,
@@ -89,7 +89,7 @@ impl NodePoller {
     }
 
     fn timeout(&self) -> Duration {
-        self.engine.file.limits.request.max(ANSWER_WITHIN)
+        self.engine.file.limits.request.max(ANSWER_TIMEOUT)
     }
 
     async fn reuse(&self, open: Option<Admin>, port: u16) -> Result<Admin, CallError> {

@@ -29,18 +29,18 @@ use crate::supervisor::state_dir::user_dirs::{UserDirs, socket_name};
 use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
 
 /// How long a new supervisor may take to bind its socket.
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two attempts to connect.
 const CONNECT_AGAIN: Duration = Duration::from_millis(5);
 /// Timeout of simple requests.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a probe through a link, which `net slow` may delay.
-const LINK_WITHIN: Duration = Duration::from_secs(5);
+const LINK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a request to one of our own nodes.
-const PROBE_WITHIN: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of actions, long enough for a rolling restart of many nodes. The supervisor has a
 /// shorter deadline for each node.
-const ACT_WITHIN: Duration = Duration::from_mins(10);
+const ACTION_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Clone)]
 pub struct ClusterHandle {
@@ -122,8 +122,8 @@ impl ClusterHandle {
     }
 
     pub async fn has_stopped(&self) -> bool {
-        let dialled = self.dial().await;
-        dialled.is_err_and(|error| error.code == ControlErrorCode::NotRunning)
+        let dialed = self.dial().await;
+        dialed.is_err_and(|error| error.code == ControlErrorCode::NotRunning)
     }
 
     pub fn dir(&self) -> &ClusterDir {
@@ -132,23 +132,23 @@ impl ClusterHandle {
 
     /// The current status, including the nodes' partition counts and lag.
     pub async fn status(&self) -> Result<ClusterStatus, ControlError> {
-        self.request(&Request::Status, ANSWER_WITHIN).await
+        self.request(&Request::Status, ANSWER_TIMEOUT).await
     }
 
     /// The status without partition counts and lag. A paused node does not delay it.
     pub async fn nodes(&self) -> Result<ClusterStatus, ControlError> {
-        self.request(&Request::Nodes, ANSWER_WITHIN).await
+        self.request(&Request::Nodes, ANSWER_TIMEOUT).await
     }
 
     /// Starts the nodes that are down, and resumes those that are paused. Does not wait for them.
     pub async fn start_all(&self) -> Result<(), ControlError> {
-        self.request(&Request::Command(Command::StartAll), ANSWER_WITHIN)
+        self.request(&Request::Command(Command::StartAll), ANSWER_TIMEOUT)
             .await
     }
 
     pub async fn wait_ready(&self, timeout: Duration) -> Result<ClusterStatus, ControlError> {
         let request = Request::WaitReady { timeout };
-        self.request(&request, timeout + ANSWER_WITHIN).await
+        self.request(&request, timeout + ANSWER_TIMEOUT).await
     }
 
     /// Applies an action to nodes and waits until it has taken effect. After `lasting` it is
@@ -164,7 +164,7 @@ impl ClusterHandle {
             select,
             lasting,
         });
-        self.request(&request, ACT_WITHIN).await
+        self.request(&request, ACTION_TIMEOUT).await
     }
 
     /// Injects a fault, and returns when it is proven. Without `lasting` it stays until [`Self::heal`].
@@ -176,7 +176,7 @@ impl ClusterHandle {
     ) -> Result<InjectedFault, ControlError> {
         let message = format!("cannot {fault}: it is not running");
         let injected: Option<InjectedFault> = self
-            .request(&Request::Inject { fault, lasting }, ACT_WITHIN)
+            .request(&Request::Inject { fault, lasting }, ACTION_TIMEOUT)
             .await?;
         injected.ok_or_else(|| ControlError::new(ControlErrorCode::NotReady, message))
     }
@@ -184,11 +184,11 @@ impl ClusterHandle {
     /// Ends faults, and returns them when their nodes are ready. Fails if no active fault has the id, or a
     /// node does not start.
     pub async fn heal(&self, scope: HealScope) -> Result<Vec<ActiveFault>, ControlError> {
-        self.request(&Request::Heal(scope), ACT_WITHIN).await
+        self.request(&Request::Heal(scope), ACTION_TIMEOUT).await
     }
 
     pub async fn activity(&self) -> Result<Activity, ControlError> {
-        self.request(&Request::Activity, ANSWER_WITHIN).await
+        self.request(&Request::Activity, ANSWER_TIMEOUT).await
     }
 
     /// Everything that the relays have recorded of the clients.
@@ -218,7 +218,7 @@ impl ClusterHandle {
     /// Marks a node as not ready if it does not answer, or if a network fault separates it from the
     /// majority; and all nodes if that is the leader. The supervisor detects both only after a timeout.
     pub async fn confirm_ready(&self, status: &mut ClusterStatus, engine: &Engine) {
-        let within = engine.request_timeout(PROBE_WITHIN);
+        let within = engine.request_timeout(PROBE_TIMEOUT);
         let probes = status.nodes.iter().map(async |node| {
             if !node.is_ready() {
                 return node.waiting_for.clone();
@@ -231,7 +231,7 @@ impl ClusterHandle {
             }
             let is_isolated = status.has_link_fault()
                 && !self
-                    .reaches_majority(node.id, status, within.max(LINK_WITHIN))
+                    .reaches_majority(node.id, status, within.max(LINK_TIMEOUT))
                     .await;
             is_isolated.then(|| String::from("links to a majority of the nodes"))
         });
@@ -261,7 +261,7 @@ impl ClusterHandle {
         let probes = links
             .filter(|(from, to)| from != to)
             .map(async |(from, to)| {
-                self.probe_link(from, to, LINK_WITHIN)
+                self.probe_link(from, to, LINK_TIMEOUT)
                     .await
                     .map_err(|_why| {
                         let message = format!(
@@ -293,7 +293,7 @@ impl ClusterHandle {
         let grace = spec
             .as_ref()
             .map_or(STOP_GRACE, |spec| spec.engine.down_grace());
-        let deadline = Instant::now() + grace + ANSWER_WITHIN;
+        let deadline = Instant::now() + grace + ANSWER_TIMEOUT;
         let request = Request::Command(Command::Down);
         self.exchange::<()>(&mut connection, &request, deadline)
             .await?;
@@ -326,7 +326,7 @@ impl ClusterHandle {
     /// [`FaultGuard::release`] prevents that.
     pub async fn guard(&self) -> Result<FaultGuard, ControlError> {
         let mut connection = self.dial().await?;
-        let deadline = Instant::now() + ANSWER_WITHIN;
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
         self.exchange::<()>(&mut connection, &Request::Guard, deadline)
             .await?;
         Ok(FaultGuard {
@@ -383,7 +383,7 @@ impl ClusterHandle {
     /// Connects. A supervisor that holds the lock may not have bound its socket yet, so this
     /// retries.
     async fn dial(&self) -> Result<Connection, ControlError> {
-        let deadline = Instant::now() + CONNECT_WITHIN;
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
         loop {
             let error = match self.connect_once().await {
                 Ok(stream) if self.supervisor.is_some() && self.supervisor != peer_pid(&stream) => {
@@ -459,7 +459,7 @@ pub struct FaultGuard {
 impl FaultGuard {
     /// Keeps the active faults when the connection is closed.
     pub async fn release(mut self) -> Result<(), ControlError> {
-        let deadline = Instant::now() + ANSWER_WITHIN;
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
         let connection = &mut self.connection;
         let released = self
             .handle

@@ -26,7 +26,7 @@ use crate::supervisor::process::spawn::{Spawner, send};
 const DETACH: &str = "detach";
 /// How long a supervisor may take to exit after it was asked to stop. Its nodes use up to
 /// [`STOP_GRACE`] of that.
-const EXITED_WITHIN: Duration = STOP_GRACE.saturating_add(Duration::from_secs(5));
+const EXIT_TIMEOUT: Duration = STOP_GRACE.saturating_add(Duration::from_secs(5));
 
 /// A supervisor process that we launched. Dropping this value stops the cluster.
 #[derive(Debug)]
@@ -126,7 +126,7 @@ impl SupervisorProcess {
         self.stdin = None;
         // A paused supervisor cannot read the end of its stdin. If the signal fails, so does the wait below.
         drop(send(&self.child, Signal::SIGCONT));
-        let deadline = Instant::now() + EXITED_WITHIN;
+        let deadline = Instant::now() + EXIT_TIMEOUT;
         let mut outcome = StopOutcome::Graceful;
         loop {
             let exited = tokio::select! {

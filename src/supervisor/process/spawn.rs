@@ -1,7 +1,7 @@
 //! Spawns, signals and reaps the processes of a cluster.
 //!
 //! A node has its own process group. Its stdin is a pipe: when it is closed, the node stops. Its
-//! stdout is a pipe for its reports, and its stderr is its log file. A process is signalled through
+//! stdout is a pipe for its reports, and its stderr is its log file. A process is signaled through
 //! the handle that reaps it, so a signal never reaches a process that reuses the pid.
 //!
 //! Linux kills a node when the *thread* that spawned it ends (`PDEATHSIG`). So

@@ -29,9 +29,9 @@ pub enum ProcessCommand {
 /// Capacity of a node's command queue.
 pub const MAX_COMMANDS: usize = 16;
 /// How long the task reads output that is left in the pipe after the process was reaped.
-const READ_REST_WITHIN: Duration = Duration::from_millis(200);
+const READ_REST_TIMEOUT: Duration = Duration::from_millis(200);
 /// If a process has not stopped this long after SIGSTOP, the pause is reported as failed.
-const PAUSED_WITHIN: Duration = Duration::from_secs(2);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two checks whether SIGSTOP has stopped the process.
 const CHECK_EVERY: Duration = Duration::from_millis(1);
 
@@ -78,7 +78,7 @@ pub async fn run(
             exit = process.wait() => break exit,
         }
     };
-    let deadline = Instant::now() + READ_REST_WITHIN;
+    let deadline = Instant::now() + READ_REST_TIMEOUT;
     while lines.is_some()
         && let Ok(Some(line)) = timeout_at(deadline, next_line(&mut lines)).await
     {
@@ -129,7 +129,7 @@ async fn execute(
 /// would never stop if the child stopped first.
 async fn pause(process: &mut NodeProcess) -> io::Result<Option<NodeEvent>> {
     process.signal_parent(Signal::SIGSTOP)?;
-    let deadline = Instant::now() + PAUSED_WITHIN;
+    let deadline = Instant::now() + PAUSE_TIMEOUT;
     while process.pid().is_some() {
         if is_stopped(process) {
             process.signal(Signal::SIGSTOP)?;

@@ -25,7 +25,7 @@ pub enum StdoutTarget {
 pub enum ProcessGroup {
     /// The command can read the terminal, and gets its Ctrl-C.
     Ours,
-    /// All processes of the command can be signalled together. Its stdin is no terminal, because
+    /// All processes of the command can be signaled together. Its stdin is no terminal, because
     /// reading that would stop it.
     New,
 }
@@ -76,7 +76,7 @@ impl UserCommand {
         // This watcher kills the command if `run` dies before the second watcher has started.
         let startup_watcher = killing_clients_of(cluster)?;
         let child = command.spawn()?;
-        let watcher = signalling_all(&child, Signal::SIGKILL)?;
+        let watcher = signaling_all(&child, Signal::SIGKILL)?;
         startup_watcher.cancel().await;
         Ok(Self {
             child,
@@ -87,7 +87,7 @@ impl UserCommand {
 
     /// Signals the command and the processes that it has started.
     pub async fn signal_all(&self, signal: Signal) -> io::Result<()> {
-        match signalling_all(&self.child, signal)? {
+        match signaling_all(&self.child, signal)? {
             Some(watcher) => watcher.run().await,
             None => Ok(()),
         }
@@ -120,7 +120,7 @@ fn killing_clients_of(cluster: &str) -> io::Result<ExitWatcher> {
 /// A watcher that signals the process group that a child leads, if any, and the child's descendants
 /// outside it. Those need `pgrep`. SIGCONT lets a stopped process handle the signal. `None` if the child
 /// was reaped.
-fn signalling_all(child: &Child, signal: Signal) -> io::Result<Option<ExitWatcher>> {
+fn signaling_all(child: &Child, signal: Signal) -> io::Result<Option<ExitWatcher>> {
     let name = signal.as_str().trim_start_matches("SIG");
     let script = format!(
         r#"tree() {{ echo "$1"; for child in $(pgrep -P "$1"); do tree "$child"; done; }}

@@ -1,5 +1,5 @@
 //! Relays, which inject network faults: between two nodes, and between clients and nodes.
 
-pub mod clients;
+pub mod kafka;
 pub mod peers;
 mod runtime;

@@ -14,7 +14,7 @@ use crate::model::{NodeId, NodePorts};
 /// Number of scrapes after the first one: enough for a plot, and no noticeable load for a node.
 const STEPS: u32 = 10;
 /// Timeout of a scrape. A node that does not answer in time is reported as silent.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node's figures, or the reason why the last scrape failed.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct NodeDigest {
     pub figures: Result<NodeFigures, String>,
 }
 
-/// Scrapes the nodes during `over`. A silent node adds at most [`ANSWER_WITHIN`] to that time.
+/// Scrapes the nodes during `over`. A silent node adds at most [`ANSWER_TIMEOUT`] to that time.
 pub async fn watch(nodes: &[(NodeId, NodePorts)], over: Duration) -> Vec<NodeDigest> {
     let began = Instant::now();
     join_all(nodes.iter().map(|node| watch_one(*node, began, over))).await
@@ -68,7 +68,7 @@ async fn scrape(ports: NodePorts, began: Instant) -> Result<TimedScrape, String>
         Ipv4Addr::LOCALHOST,
         ports.metrics.ok_or("it has no metrics port")?,
     ));
-    let answer = http::get(addr, "/metrics", ANSWER_WITHIN).await;
+    let answer = http::get(addr, "/metrics", ANSWER_TIMEOUT).await;
     let at = began.elapsed();
     let (code, body) = answer.map_err(|error| error.to_string())?;
     if code != 200 {

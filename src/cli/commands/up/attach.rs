@@ -19,7 +19,7 @@ use crate::supervisor::{
 
 /// One of our own nodes that runs and is not ready after this time waits for the end of a network fault.
 /// Without `--timeout`, `up` then gives up.
-const DESPITE_FAULT_WITHIN: Duration = Duration::from_secs(3);
+const DURING_FAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Makes a running cluster ready, and prints the READY line.
 pub async fn attach(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
@@ -108,7 +108,7 @@ async fn until_ready(
             && !seems_ready
             && args.timeout.is_none()
             && status.engine.is_none()
-            && began.elapsed() > DESPITE_FAULT_WITHIN;
+            && began.elapsed() > DURING_FAULT_TIMEOUT;
         if Instant::now() > deadline || gives_up {
             return Err(too_few_ready(&status).await);
         }

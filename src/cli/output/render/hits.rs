@@ -22,7 +22,7 @@ pub const CLOSE: char = '\u{e001}';
 /// Maximum width of a document if there is no terminal.
 const MOST: usize = 500;
 /// Maximum width of a key.
-const MOST_KEY: usize = 40;
+const MAX_KEY_WIDTH: usize = 40;
 /// Minimum width of a key and of a document.
 const LEAST: usize = 12;
 const TIME: usize = "1970-01-01T00:00:00.000Z".len();
@@ -192,7 +192,10 @@ pub fn table(hits: &[Hit], searched: &str, style: Style) -> String {
 /// Widths of the columns KEY and DOCUMENT. The other columns are never shortened.
 fn widths(records: &[String], keys: &[String], columns: Option<u16>) -> (usize, usize) {
     let widest = |texts: &[String]| texts.iter().map(|text| measure_text_width(text)).max();
-    let key = widest(keys).unwrap_or(0).max("KEY".len()).min(MOST_KEY);
+    let key = widest(keys)
+        .unwrap_or(0)
+        .max("KEY".len())
+        .min(MAX_KEY_WIDTH);
     let Some(columns) = columns else {
         return (key, MOST);
     };
@@ -202,7 +205,7 @@ fn widths(records: &[String], keys: &[String], columns: Option<u16>) -> (usize, 
     (key, left.saturating_sub(key).max(LEAST))
 }
 
-/// Escapes a text, cuts it around its first search match and marks all matches: bold with colour,
+/// Escapes a text, cuts it around its first search match and marks all matches: bold with color,
 /// otherwise between `«` and `»`.
 fn marked(text: &str, width: usize, style: Style) -> String {
     let (from, is_cut) = beginning(text, width);
@@ -352,7 +355,7 @@ mod tests {
         // Too narrow for a record and a time: these are not cut.
         assert!(width(Style::on_a_terminal_of(20)) > 20);
         let piped = width(Style::plain());
-        assert_eq!(piped, 6 + TIME + 3 * GAP + MOST_KEY + MOST);
+        assert_eq!(piped, 6 + TIME + 3 * GAP + MAX_KEY_WIDTH + MOST);
     }
 
     #[test]

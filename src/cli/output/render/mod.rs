@@ -3,7 +3,7 @@
 pub mod clock;
 mod document;
 pub mod hits;
-pub mod judgement;
+pub mod judgment;
 pub mod progress;
 mod style;
 pub mod summary;

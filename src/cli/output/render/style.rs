@@ -1,4 +1,4 @@
-//! Colours for stdout and stderr. Meaning never depends on colour alone.
+//! Colors for stdout and stderr. Meaning never depends on color alone.
 
 use console::{Style as Paint, Term};
 
@@ -15,8 +15,8 @@ pub enum ColorChoice {
     Never,
 }
 
-/// The meaning of a text, which determines its colour. The text also expresses the meaning by a
-/// word or a symbol, for output without colour.
+/// The meaning of a text, which determines its color. The text also expresses the meaning by a
+/// word or a symbol, for output without color.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tone {
     /// Success.
@@ -43,7 +43,7 @@ pub struct Style {
 }
 
 impl Style {
-    /// No colour and no live lines.
+    /// No color and no live lines.
     pub fn plain() -> Self {
         Self {
             colored: false,
@@ -52,7 +52,7 @@ impl Style {
         }
     }
 
-    /// With colour, even without a terminal.
+    /// With color, even without a terminal.
     #[cfg(test)]
     pub fn colored() -> Self {
         Self {
@@ -62,7 +62,7 @@ impl Style {
         }
     }
 
-    /// A terminal without colour.
+    /// A terminal without color.
     #[cfg(test)]
     pub fn on_a_terminal() -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Style {
         }
     }
 
-    /// A terminal of this width, without colour.
+    /// A terminal of this width, without color.
     #[cfg(test)]
     pub fn on_a_terminal_of(columns: u16) -> Self {
         Self {
@@ -155,7 +155,7 @@ impl Style {
         self.paint(text, Paint::new().dim())
     }
 
-    /// For search matches: bold, or between « and » without colour.
+    /// For search matches: bold, or between « and » without color.
     pub fn found(self, text: &str) -> String {
         if self.colored {
             self.bold(text)

@@ -1,6 +1,6 @@
-//! Colours the summary of scenarios: blue for information, green for success, yellow for doubt, red
+//! Colors the summary of scenarios: blue for information, green for success, yellow for doubt, red
 //! for failure, magenta for headers, bold for metrics. Words and symbols say the same as the
-//! colours.
+//! colors.
 
 use super::Style;
 use crate::scenarios::report::{Line, Report, SpanStyle, summary, title};
@@ -36,14 +36,14 @@ mod tests {
     use crate::scenarios::report::samples;
 
     #[test]
-    fn without_colour_words_and_shapes_say_all() {
+    fn without_color_words_and_shapes_say_all() {
         let text = text(&samples::one_of_each(), Style::plain());
         assert!(!text.contains('\u{1b}'), "no control codes");
         insta::assert_snapshot!(text);
     }
 
     #[test]
-    fn colour_repeats_what_the_words_say() {
+    fn color_repeats_what_the_words_say() {
         let text = text(&samples::one_of_each(), Style::colored());
         let visible = text.replace('\u{1b}', "␛");
         insta::assert_snapshot!(visible);

@@ -1,4 +1,4 @@
-//! Tables with aligned columns under headers, without borders. Colour codes do not count as width.
+//! Tables with aligned columns under headers, without borders. Color codes do not count as width.
 
 use console::{Alignment, measure_text_width, pad_str};
 
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn colour_moves_no_column() {
+    fn color_moves_no_column() {
         let plain = table(Style::plain()).text();
         assert_eq!(
             plain,

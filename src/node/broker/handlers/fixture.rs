@@ -50,7 +50,7 @@ impl Fixture {
         let partitions = (0..partitions).map(|index| PartitionImage {
             extra_voter: None,
             replicas: replicas(index),
-            initialiser: replicas(index)[0],
+            initializer: replicas(index)[0],
             added_at: 0,
             loss: RecordLoss::default(),
             reassignment: Reassignment::default(),

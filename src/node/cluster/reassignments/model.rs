@@ -1,7 +1,7 @@
 //! Model check of a partition that moves from three nodes to one and back, with a cancellation at any moment.
 //!
 //! The metadata is the product's [`PartitionImage`], and the leader takes the product's [`next_step`]. Only Raft
-//! itself is modelled. A node that is down is one that takes no step, also for the whole of both moves.
+//! itself is modeled. A node that is down is one that takes no step, also for the whole of both moves.
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
@@ -247,7 +247,7 @@ impl Model for MemberIds {
         let partition = PartitionImage {
             replicas: NODES.to_vec(),
             extra_voter: None,
-            initialiser: NODES[0],
+            initializer: NODES[0],
             added_at: 0,
             loss: RecordLoss::default(),
             reassignment: Reassignment::default(),

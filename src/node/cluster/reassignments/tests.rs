@@ -12,7 +12,7 @@ fn moving(from: &[u64], to: &[u64]) -> PartitionImage {
     let mut partition = PartitionImage {
         replicas: assignment(from).replicas,
         extra_voter: None,
-        initialiser: NodeId(from[0]),
+        initializer: NodeId(from[0]),
         added_at: 0,
         loss: RecordLoss::default(),
         reassignment: Reassignment::default(),

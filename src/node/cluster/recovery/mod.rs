@@ -148,7 +148,7 @@ impl Recoverer {
         if open.is_empty() {
             self.retry.end();
             self.set_stuck(BTreeMap::new());
-            self.initialise_metadata(peers).await;
+            self.initialize_metadata(peers).await;
             return defaults::TICK_EVERY;
         }
         let accepts = self.accepts_loss();
@@ -190,7 +190,7 @@ impl Recoverer {
         }
         self.retry.record_attempt("recover the replica", failure);
         self.set_stuck(stuck);
-        self.initialise_metadata(peers).await;
+        self.initialize_metadata(peers).await;
         let needs_reports = |group: &Arc<RaftGroup>| group.recovery().needs_reports();
         match (recovered, open.iter().any(needs_reports)) {
             // A replica has recovered. Ask the peers again at once, because this makes leaders
@@ -213,7 +213,7 @@ impl Recoverer {
             {
                 return group.recovery() != RecoveryState::Complete;
             }
-            // A new partition has no candidate either, until its initialiser has written the first entry.
+            // A new partition has no candidate either, until its initializer has written the first entry.
             let is_complete = group.recovery() == RecoveryState::Complete;
             let due = if is_complete {
                 before.get(&id).copied().unwrap_or(now + STUCK_AFTER)
@@ -364,10 +364,10 @@ impl Recoverer {
         join_all(reports).await.into_iter().flatten().collect()
     }
 
-    /// First start of a cluster: the first node initialises the metadata group once every node
+    /// First start of a cluster: the first node initializes the metadata group once every node
     /// receives the pings of every other node. So no topic can be created before all nodes are
     /// connected.
-    async fn initialise_metadata(&self, peers: &PeerTable) {
+    async fn initialize_metadata(&self, peers: &PeerTable) {
         let nodes = self.cluster.spec.node_ids();
         let Some(metadata) = self.cluster.groups.get(GroupId::METADATA) else {
             return;

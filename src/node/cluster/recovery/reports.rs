@@ -99,7 +99,7 @@ impl RecoveringReplica {
             return self.conclusion_for_new_group();
         }
         // A log that ends at entry 0 counts as empty: this entry is the same whichever node
-        // initialises the group, so its loss does not matter.
+        // initializes the group, so its loss does not matter.
         Some(RecoveryTarget {
             term: self.term().max(self.announced_term),
             end: ends.into_iter().max().flatten().filter(|end| end.index > 0),

@@ -107,7 +107,7 @@ fn read_join(
         .unwrap_or(session_timeout);
     check_member(&request.member_id)?;
     let instance = checked_instance(request.group_instance_id.as_ref())?;
-    // A new member's id begins with its instance id or client id, so that people can recognise the
+    // A new member's id begins with its instance id or client id, so that people can recognize the
     // member.
     let prefix = instance.as_deref().unwrap_or(client.id);
     let prefix = truncated(prefix, limits::CLIENT_ID_IN_MEMBER);

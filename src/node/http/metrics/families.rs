@@ -32,7 +32,7 @@ impl MetricFamilies {
         samples.sort_by(|(a, _), (b, _)| a.cmp(b));
         let is_counter = name.ends_with("_total");
         let metrics = samples.into_iter().map(|(labels, value)| {
-            let mut metric = labelled(labels);
+            let mut metric = labeled(labels);
             if is_counter {
                 let mut counter = Counter::default();
                 counter.set_value(value);
@@ -60,7 +60,7 @@ impl MetricFamilies {
         samples: impl IntoIterator<Item = (Labels<N>, Histogram)>,
     ) {
         let metrics = samples.into_iter().map(|(labels, histogram)| {
-            let mut metric = labelled(labels);
+            let mut metric = labeled(labels);
             metric.set_histogram(histogram);
             metric
         });
@@ -86,7 +86,7 @@ impl MetricFamilies {
     }
 }
 
-fn labelled<const N: usize>(labels: Labels<N>) -> Metric {
+fn labeled<const N: usize>(labels: Labels<N>) -> Metric {
     let pairs = labels.into_iter().map(|(name, value)| {
         let mut pair = LabelPair::default();
         pair.set_name(name.to_owned());

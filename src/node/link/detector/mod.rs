@@ -85,13 +85,13 @@ impl PeerTable {
 #[derive(Debug, Clone)]
 pub enum PeerEvent {
     /// This node's control stream to the peer is open: the peer answered with its HELLO.
-    Dialled { boot: BootId },
+    Dialed { boot: BootId },
     /// A connection attempt ended before the peer's HELLO.
     DialFailed { began: Instant, reason: String },
     /// A connection attempt timed out. This does not prove that the peer is down.
     DialTimeout { reason: String },
     /// This node's control stream to the peer was lost.
-    DialledLost { reason: String },
+    DialedLost { reason: String },
     /// The peer opened its control stream to this node with a valid HELLO.
     Accepted { boot: BootId },
     /// A control stream that the peer had opened was lost.
@@ -308,7 +308,7 @@ impl Peer {
             leaving: false,
             receives_from: BTreeSet::new(),
             reaches: BTreeSet::new(),
-            reason: Some("not dialled yet".to_owned()),
+            reason: Some("not dialed yet".to_owned()),
         }
     }
 
@@ -316,7 +316,7 @@ impl Peer {
         let linked = self.out && self.inbound > 0;
         let reason = match (linked, self.out) {
             (true, _) => None,
-            (false, true) => Some(format!("{id} has not dialled back")),
+            (false, true) => Some(format!("{id} has not dialed back")),
             (false, false) => self.reason.clone(),
         };
         PeerState {
@@ -345,12 +345,12 @@ impl Peer {
 
     fn on(&mut self, now: Instant, event: PeerEvent) -> PeerEventEffects {
         match event {
-            PeerEvent::Dialled { boot } => self.dialled(now, boot),
+            PeerEvent::Dialed { boot } => self.dialed(now, boot),
             PeerEvent::DialFailed { began, reason } => self.dial_failed(began, reason),
             PeerEvent::DialTimeout { reason } => {
                 PeerEventEffects::published(self.set_reason(reason))
             }
-            PeerEvent::DialledLost { reason } => self.dialled_lost(now, reason),
+            PeerEvent::DialedLost { reason } => self.dialed_lost(now, reason),
             PeerEvent::Accepted { boot } => self.accepted(now, boot),
             PeerEvent::AcceptedLost => self.accepted_lost(now),
             PeerEvent::Pinged {
@@ -375,8 +375,8 @@ impl Peer {
         }
     }
 
-    fn dialled(&mut self, now: Instant, boot: BootId) -> PeerEventEffects {
-        assert!(!self.out, "one dialled control stream at a time");
+    fn dialed(&mut self, now: Instant, boot: BootId) -> PeerEventEffects {
+        assert!(!self.out, "one dialed control stream at a time");
         self.out = true;
         self.reason = None;
         self.hello(now, boot);
@@ -408,7 +408,7 @@ impl Peer {
         }
     }
 
-    fn dialled_lost(&mut self, now: Instant, reason: String) -> PeerEventEffects {
+    fn dialed_lost(&mut self, now: Instant, reason: String) -> PeerEventEffects {
         assert!(self.out, "a stream is lost once");
         self.out = false;
         self.reason = Some(reason);

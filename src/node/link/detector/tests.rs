@@ -30,7 +30,7 @@ impl Bench {
     /// A detector that is linked to `PEER` and receives its pings.
     fn linked() -> Self {
         let mut bench = Self::new();
-        bench.on(PeerEvent::Dialled { boot: BOOT });
+        bench.on(PeerEvent::Dialed { boot: BOOT });
         bench.on(PeerEvent::Accepted { boot: BOOT });
         bench.ping(&[2, 3]);
         bench
@@ -58,7 +58,7 @@ impl Bench {
 
     fn lost(&mut self) -> PeerEventEffects {
         let reason = "connection reset".to_owned();
-        self.on(PeerEvent::DialledLost { reason })
+        self.on(PeerEvent::DialedLost { reason })
     }
 
     /// Lets `ms` milliseconds pass, and calls `wake` whenever it is due. Returns whether the table
@@ -147,10 +147,10 @@ fn a_refused_first_attempt_proves_nothing() {
 #[test]
 fn linked_needs_both_streams() {
     let mut bench = Bench::new();
-    bench.on(PeerEvent::Dialled { boot: BOOT });
+    bench.on(PeerEvent::Dialed { boot: BOOT });
     assert!(!bench.state().linked);
     let words = bench.state().reason.unwrap();
-    assert_eq!(words, "node-2 has not dialled back");
+    assert_eq!(words, "node-2 has not dialed back");
     let effects = bench.on(PeerEvent::Accepted { boot: BOOT });
     assert!(effects.publish && !effects.redial);
     assert!(bench.state().linked);
@@ -299,7 +299,7 @@ fn a_dead_peer_that_restarts_is_alive_with_its_hello() {
     bench.lost();
     bench.on(PeerEvent::AcceptedLost);
     bench.ended();
-    let effects = bench.on(PeerEvent::Dialled { boot: BootId(21) });
+    let effects = bench.on(PeerEvent::Dialed { boot: BootId(21) });
     assert!(effects.publish && effects.ping);
     assert!(bench.state().alive);
     assert!(!bench.state().linked);
@@ -418,7 +418,7 @@ impl Bench {
         let peer = &self.detector.peers[&PEER];
         let (out, inbound) = (peer.out, peer.inbound);
         match step {
-            Step::Dial if !out => self.on(PeerEvent::Dialled { boot: BOOT }).publish,
+            Step::Dial if !out => self.on(PeerEvent::Dialed { boot: BOOT }).publish,
             Step::Refuse if !out => self.ended().publish,
             Step::Lose if out => self.lost().publish,
             Step::Greet => self.on(PeerEvent::Accepted { boot: BOOT }).publish,

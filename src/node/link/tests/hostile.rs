@@ -16,7 +16,7 @@ async fn refusal(change: impl FnOnce(&mut NodeSpec)) -> String {
     let table = second
         .until("a reason for the rejection", |table| {
             let reason = table.peers[&to].reason.as_deref();
-            reason.is_some_and(|words| !words.contains("dialled yet"))
+            reason.is_some_and(|words| !words.contains("dialed yet"))
         })
         .await;
     assert!(!table.peers[&to].linked);

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::*;
 
-/// Copies bytes in both directions. While `drop_forward` is true, it discards what the dialling
+/// Copies bytes in both directions. While `drop_forward` is true, it discards what the dialing
 /// side sends; while `drop_backward` is true, what the accepting side sends.
 struct Relay {
     address: SocketAddr,
@@ -30,7 +30,7 @@ impl Relay {
             let mut pipes = JoinSet::new();
             loop {
                 let (near, _) = listener.accept().await.unwrap();
-                // Connect upstream first: if that is refused, the dialler sees its connection end.
+                // Connect upstream first: if that is refused, the dialer sees its connection end.
                 let Ok(far) = TcpStream::connect(upstream).await else {
                     continue;
                 };
@@ -153,7 +153,7 @@ async fn a_peer_that_accepts_and_says_nothing_is_dead_by_silence() {
     let table = node
         .until("node-2 is down, with a reason", |table| {
             let peer = &table.peers[&two];
-            !peer.alive && peer.reason.as_deref() != Some("not dialled yet")
+            !peer.alive && peer.reason.as_deref() != Some("not dialed yet")
         })
         .await;
     let reason = table.peers[&two].reason.clone();

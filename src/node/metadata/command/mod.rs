@@ -45,8 +45,8 @@ pub enum Command {
     },
     /// Allocates a block of [`PRODUCER_ID_BLOCK`] producer ids.
     AllocateProducerIds,
-    /// Makes another replica initialise a partition's Raft group, because the previous one did not.
-    SetInitialiser {
+    /// Makes another replica initialize a partition's Raft group, because the previous one did not.
+    SetInitializer {
         topic: TopicId,
         partition: u32,
         node: NodeId,
@@ -118,11 +118,11 @@ impl Command {
                 create_partitions(image, topic, (first, &partitions), max_partitions)
             }
             Self::AllocateProducerIds => allocate_producer_ids(image),
-            Self::SetInitialiser {
+            Self::SetInitializer {
                 topic,
                 partition,
                 node,
-            } => change_partition(image, topic, partition, |it| it.initialiser = node),
+            } => change_partition(image, topic, partition, |it| it.initializer = node),
             Self::Move {
                 topic,
                 partition,

@@ -8,7 +8,7 @@ fn topic(name: &str, partitions: usize) -> TopicImage {
     let partition = PartitionImage {
         extra_voter: None,
         replicas,
-        initialiser: NodeId(1),
+        initializer: NodeId(1),
         added_at: 0,
         loss: RecordLoss::default(),
         reassignment: Reassignment::default(),

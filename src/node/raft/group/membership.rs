@@ -246,7 +246,7 @@ impl RaftGroup {
                 "the entry was refused: {response}"
             )));
         }
-        // At once, because this replica now refuses a real leader of that term, such as a late initialiser.
+        // At once, because this replica now refuses a real leader of that term, such as a late initializer.
         self.start_election().await;
         Ok(())
     }

@@ -238,9 +238,9 @@ impl RaftGroup {
         match self.raft.initialize(self.member_ids()).await {
             Ok(()) => {
                 self.elections.count_campaign();
-                tracing::info!(group = %self.id, "initialised the group");
+                tracing::info!(group = %self.id, "initialized the group");
             }
-            Err(error) => tracing::debug!(group = %self.id, %error, "cannot initialise the group"),
+            Err(error) => tracing::debug!(group = %self.id, %error, "cannot initialize the group"),
         }
     }
 

@@ -20,7 +20,7 @@ pub const SOFT_LIMIT: usize = 12 << 20;
 /// Bytes that the aggregations of one query may take after truncation. Larger results are an error.
 pub const HARD_LIMIT: usize = 28 << 20;
 /// Maximum terms of a list, even if there is memory for more.
-const MOST_TERMS: usize = 65_536;
+const MAX_TERMS: usize = 65_536;
 /// Terms of a list if the request does not set a size.
 const TERMS: usize = 10;
 /// An aggregation without a `size`, such as a histogram, is assumed to have this many buckets. The
@@ -52,7 +52,7 @@ fn one_widened(one: &Value, room: usize) -> Value {
     let mut parents = SOME;
     if let Some(Value::Object(terms)) = one.get_mut("terms") {
         parents = returned_terms(terms);
-        let cut = (room / each).clamp(parents, MOST_TERMS.max(parents));
+        let cut = (room / each).clamp(parents, MAX_TERMS.max(parents));
         terms.insert(String::from("segment_size"), json!(cut));
     }
     if let Some(inner) = one.get_mut("aggs") {
@@ -138,14 +138,14 @@ mod tests {
     #[test]
     fn a_list_is_whole_as_far_as_there_is_room() {
         let asked = json!({ "t": { "terms": { "field": "x", "size": 10, "segment_size": 25 } } });
-        assert_eq!(cut(&widened(&asked, SOFT_LIMIT)["t"]), MOST_TERMS as u64);
+        assert_eq!(cut(&widened(&asked, SOFT_LIMIT)["t"]), MAX_TERMS as u64);
         let inner =
             json!({ "terms": { "field": "y" }, "aggs": { "m": { "max": { "field": "z" } } } });
         let asked =
             json!({ "t": { "terms": { "field": "x", "size": 10_000 }, "aggs": { "i": inner } } });
         let wide = widened(&asked, SOFT_LIMIT);
         let outer = cut(&wide["t"]);
-        assert!((10_000..MOST_TERMS as u64).contains(&outer), "{outer}");
+        assert!((10_000..MAX_TERMS as u64).contains(&outer), "{outer}");
         // Without any memory left, a list still has the requested number of terms.
         assert_eq!(cut(&wide["t"]["aggs"]["i"]), TERMS as u64);
         assert_eq!(

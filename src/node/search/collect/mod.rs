@@ -28,8 +28,8 @@ use super::results::{PartitionHits, SearchError, SerializedAggregations, check_t
 pub use self::aggregations::{TruncateAt, conclude, joined};
 
 /// Maximum hits of one query.
-const MOST_HITS: usize = 10_000;
-const MOST_KEYS: usize = 16;
+const MAX_HITS: usize = 10_000;
+const MAX_KEYS: usize = 16;
 /// Documents between two checks of the deadline.
 const CHECK_EVERY: u32 = 1024;
 
@@ -77,10 +77,10 @@ pub fn search_splits(
 }
 
 fn check_limits(query: &SearchQuery) -> Result<(), SearchError> {
-    let what = if query.top > MOST_HITS {
-        format!("from + size is {}, the limit is {MOST_HITS}", query.top)
-    } else if query.sort.len() > MOST_KEYS {
-        format!("a query can have at most {MOST_KEYS} sort keys")
+    let what = if query.top > MAX_HITS {
+        format!("from + size is {}, the limit is {MAX_HITS}", query.top)
+    } else if query.sort.len() > MAX_KEYS {
+        format!("a query can have at most {MAX_KEYS} sort keys")
     } else {
         return Ok(());
     };

@@ -19,7 +19,7 @@ const AT_ONCE: usize = 4;
 /// Time limit for all searches of a request together.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum size of a response.
-const MOST_BYTES: usize = 16 << 20;
+const MAX_BYTES: usize = 16 << 20;
 /// The keys of a header line that have the same meaning as a parameter of `_search`.
 const OPTIONS: &str = "ignore_unavailable, allow_no_indices, expand_wildcards, preference, \
                        request_cache, search_type, ccs_minimize_roundtrips, \
@@ -39,10 +39,10 @@ pub async fn msearch(api: &SearchApi, request: &ApiRequest) -> Reply {
     let mut texts = String::new();
     while let Some(response) = responses.next().await {
         let text = match response {
-            Ok(text) if texts.len() + text.len() > MOST_BYTES => {
+            Ok(text) if texts.len() + text.len() > MAX_BYTES => {
                 Err(ErrorResponse::argument(format!(
                     "the responses of this request are larger than {} MiB together",
-                    MOST_BYTES >> 20
+                    MAX_BYTES >> 20
                 )))
             }
             response => response,

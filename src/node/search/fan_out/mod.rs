@@ -35,7 +35,7 @@ const FETCHES: usize = 4;
 /// Responses up to this size are decoded on the async thread, larger responses on a search thread.
 const SMALL: usize = 16 << 10;
 /// Maximum time that a response waits for a search thread that encodes it.
-const WRITE_WITHIN: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One partition; Elasticsearch calls it a shard.
 #[derive(Debug, Clone)]
@@ -358,6 +358,8 @@ impl Search {
     pub async fn answer(self, payload: Bytes) -> Result<Bytes, PeerError> {
         let request: NodeRequest = link::decode(&payload)?;
         let response = request.run(&self).await;
-        response.encoded(&self, Instant::now() + WRITE_WITHIN).await
+        response
+            .encoded(&self, Instant::now() + WRITE_TIMEOUT)
+            .await
     }
 }

@@ -20,18 +20,18 @@ use crate::protocol::records::Record;
 const DEEPEST: usize = 20;
 /// Maximum values of one record that are indexed by their path. Text in further values is only
 /// found by a search of all text.
-const MOST_VALUES: usize = 1000;
+const MAX_VALUES: usize = 1000;
 /// Value of the index field `long` for a record whose key is too long for a column. The other
 /// values of that field are paths, which never contain `\0`.
 pub const LONG_KEY: &str = "\0key";
 /// Maximum bytes of a path or a header name.
 const LONGEST_NAME: usize = 512;
 /// Maximum headers of one record that are indexed.
-const MOST_HEADERS: usize = 100;
+const MAX_HEADERS: usize = 100;
 /// Maximum paths of one index split. Text at further paths is only found by a search of all text.
-pub const MOST_PATHS: usize = 2000;
-/// New paths that one record may add, so that a single record cannot use up [`MOST_PATHS`].
-const MOST_NEW_PATHS: usize = 250;
+pub const MAX_PATHS: usize = 2000;
+/// New paths that one record may add, so that a single record cannot use up [`MAX_PATHS`].
+const MAX_NEW_PATHS: usize = 250;
 /// Characters that tantivy uses as separators in paths. Names that contain them are not indexed.
 const RESERVED: [char; 2] = ['\0', '\u{1}'];
 
@@ -157,7 +157,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
 fn headers(record: &Record) -> Vec<(Field, OwnedValue)> {
     let mut named: BTreeMap<&str, Vec<OwnedValue>> = BTreeMap::new();
     let mut fields = Vec::new();
-    for (name, value) in record.headers.iter().take(MOST_HEADERS) {
+    for (name, value) in record.headers.iter().take(MAX_HEADERS) {
         let name = text(name).filter(|name| is_name(name));
         let value = value.as_deref().and_then(text);
         if let (Some(name), Some(value)) = (name, value) {
@@ -199,7 +199,7 @@ impl<'a> ValueVisitor<'a> {
     }
 
     fn object(&mut self, object: Map<String, Json>, deeper: usize) -> Vec<(String, OwnedValue)> {
-        let mut fields = Vec::with_capacity(object.len().min(MOST_VALUES));
+        let mut fields = Vec::with_capacity(object.len().min(MAX_VALUES));
         for (name, value) in object {
             let parent = self.path.len();
             if parent > 0 {
@@ -237,7 +237,7 @@ impl<'a> ValueVisitor<'a> {
             Json::String(text) => self.text(text),
         };
         self.values += 1;
-        if self.values <= MOST_VALUES && self.knows(kind) {
+        if self.values <= MAX_VALUES && self.knows(kind) {
             return Some(value);
         }
         if let OwnedValue::Str(_) = value {
@@ -282,7 +282,7 @@ impl<'a> ValueVisitor<'a> {
     /// Whether this path is indexed. A new path is added while the limits allow it.
     fn knows(&mut self, kind: FieldType) -> bool {
         if !self.kinds.contains_key(&self.path) {
-            if self.kinds.len() >= MOST_PATHS || self.new_paths >= MOST_NEW_PATHS {
+            if self.kinds.len() >= MAX_PATHS || self.new_paths >= MAX_NEW_PATHS {
                 return false;
             }
             self.new_paths += 1;

@@ -19,7 +19,7 @@ use super::{Result, SplitCompiler, failed, nothing, unreadable};
 use crate::node::search::results::{SearchError, check_time};
 
 /// Maximum words that a pattern may match in one index split.
-const MOST_WORDS: usize = 10_000;
+const MAX_WORDS: usize = 10_000;
 /// Maximum characters of a pattern.
 const LONGEST_PATTERN: usize = 1_000;
 /// Maximum bytes of a compiled pattern.
@@ -265,10 +265,10 @@ impl ExpansionLimits {
 
     fn count_match(&mut self) -> Result<()> {
         self.matched += 1;
-        if self.matched <= MOST_WORDS {
+        if self.matched <= MAX_WORDS {
             return Ok(());
         }
-        let what = format!("the pattern matches more than {MOST_WORDS} words: make it longer");
+        let what = format!("the pattern matches more than {MAX_WORDS} words: make it longer");
         Err(SearchError::TooMuch(what))
     }
 }

@@ -29,7 +29,7 @@ pub use self::leaf::{first_past, words_of};
 /// Maximum nesting of queries.
 const DEEPEST: usize = 64;
 /// Maximum number of clauses and words in a query.
-const MOST_CLAUSES: usize = 4_096;
+const MAX_CLAUSES: usize = 4_096;
 
 /// Converts one query for each index split of a partition. Each pattern is compiled only once.
 pub struct Compiler {
@@ -172,8 +172,8 @@ impl SplitCompiler<'_> {
 
     fn count(&mut self, more: usize) -> Result<()> {
         self.clauses = self.clauses.saturating_add(more);
-        if self.clauses > MOST_CLAUSES {
-            let what = format!("the query has more than {MOST_CLAUSES} clauses and words");
+        if self.clauses > MAX_CLAUSES {
+            let what = format!("the query has more than {MAX_CLAUSES} clauses and words");
             return Err(SearchError::TooMuch(what));
         }
         Ok(())

@@ -9,7 +9,7 @@ use super::{check_id, without_fenced, write};
 use crate::node::coordinator::StateLog;
 use crate::node::transactions::coordinators::{CoordinatorLookup, TransactionCoordinators};
 use crate::node::transactions::limits;
-use crate::node::transactions::transaction::{Initialisation, Producer, TransactionResponse};
+use crate::node::transactions::transaction::{Initialization, Producer, TransactionResponse};
 
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED: i16 = 4;
@@ -40,7 +40,7 @@ pub async fn init<L: StateLog>(
         id: request.producer_id.0,
         epoch: request.producer_epoch,
     };
-    let init = Initialisation {
+    let init = Initialization {
         timeout_ms: request.transaction_timeout_ms,
         known: (known.id >= 0).then_some(known),
         new_id,

@@ -77,7 +77,7 @@ fn image() -> MetadataImage {
     let partition = PartitionImage {
         extra_voter: None,
         replicas: vec![NodeId(1)],
-        initialiser: NodeId(1),
+        initializer: NodeId(1),
         added_at: 0,
         loss: RecordLoss::default(),
         reassignment: Reassignment::default(),

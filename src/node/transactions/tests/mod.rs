@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError;
 use super::limits;
 use super::records::{NO_PRODUCER_ID, ProtocolVersion, TransactionState};
 use super::table::{Effects, PendingMarkers, TransactionTable};
-use super::transaction::{Ending, Initialisation, Producer, TransactionResponse};
+use super::transaction::{Ending, Initialization, Producer, TransactionResponse};
 use crate::node::coordinator::records::LogRecord;
 use crate::node::coordinator::{
     EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine,
@@ -111,9 +111,9 @@ impl Bench {
         self.response(id).expect("each request has a response")
     }
 
-    fn initialisation(&mut self, known: Option<Producer>) -> Initialisation {
+    fn initialization(&mut self, known: Option<Producer>) -> Initialization {
         self.next_id += 1;
-        Initialisation {
+        Initialization {
             timeout_ms: TIMEOUT_MS,
             known,
             new_id: self.next_id,
@@ -121,7 +121,7 @@ impl Bench {
     }
 
     fn init(&mut self, known: Option<Producer>) -> TransactionResponse {
-        let init = self.initialisation(known);
+        let init = self.initialization(known);
         self.run(|table, request, effects| table.init("t", &init, request, effects))
     }
 

@@ -263,7 +263,7 @@ fn an_id_that_is_not_used_is_removed() {
 #[test]
 fn nothing_changes_until_it_is_stored() {
     let mut bench = Bench::new();
-    let init = bench.initialisation(None);
+    let init = bench.initialization(None);
     let start = |table: &mut TransactionTable, request, effects: &mut Effects| {
         table.init("t", &init, request, effects);
     };

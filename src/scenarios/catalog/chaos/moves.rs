@@ -18,7 +18,7 @@ const REQUESTS: usize = 4;
 /// Time between two requests, in ms. A move without faults takes about half of the longest one, so a request
 /// can meet it in any step.
 const PAUSE: Range<u64> = 0..900;
-const MOST_REPLICAS: usize = 3;
+const MAX_REPLICAS: usize = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimedMove {
@@ -70,7 +70,7 @@ fn away_and_back(original: &Placement, node: NodeId) -> Vec<TimedMove> {
 }
 
 fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: usize) -> TimedMove {
-    let count = rng.random_range(1..=MOST_REPLICAS);
+    let count = rng.random_range(1..=MAX_REPLICAS);
     let elsewhere: Vec<NodeId> = nodes.choose_multiple(rng, count).copied().collect();
     let (request, target) = match rng.random_range(0..3) {
         0 if number % 2 == 1 => (MoveRequest::Cancel, original.clone()),

@@ -189,7 +189,7 @@ fn column(axis: Axis, at: Duration) -> u32 {
 /// Records in each column; `None` if there are none. Heights are square roots, so that the burst
 /// after an outage leaves the usual rate visible.
 fn chart(
-    (name, colour): (&str, &str),
+    (name, color): (&str, &str),
     axis: Axis,
     records: impl Iterator<Item = (Duration, u64)>,
 ) -> Option<TimelinePart> {
@@ -204,7 +204,7 @@ fn chart(
         line.base x1=(LEFT) x2=(RIGHT) y1=(base) y2=(base) {}
         @for (x, records) in columns {
             @let top = n(base - (base * (records as f64 / most).sqrt()).max(1.5));
-            path.acks.(colour) d={ "M" (x) " " (base) "V" (top) "h" (COLUMN) "V" (base) "z" } {
+            path.acks.(color) d={ "M" (x) " " (base) "V" (top) "h" (COLUMN) "V" (base) "z" } {
                 title { (grouped(records)) }
             }
         }

@@ -59,7 +59,7 @@ fn page(conclusion: Conclusion, subject: &str, body: &Markup) -> Markup {
     }
 }
 
-/// A result as a symbol, a word and a colour.
+/// A result as a symbol, a word and a color.
 fn badge(conclusion: Conclusion) -> Markup {
     let shape = match conclusion {
         Conclusion::Pass => "✓",
@@ -149,7 +149,7 @@ fn row(scenario: &ScenarioReport) -> Markup {
 }
 
 /// Maximum number of runs that are shown for a scenario. `report.json` has all runs.
-const MOST_RUNS: usize = 12;
+const MAX_RUNS: usize = 12;
 
 fn section(scenario: &ScenarioReport) -> Markup {
     html! {
@@ -172,9 +172,9 @@ fn section(scenario: &ScenarioReport) -> Markup {
 fn several(runs: &[RunReport]) -> Markup {
     let mut order: Vec<(usize, &RunReport)> = (1..).zip(runs).collect();
     order.sort_by_key(|(_, run)| run.conclusion == Conclusion::Pass);
-    let left_out = order.len().saturating_sub(MOST_RUNS);
+    let left_out = order.len().saturating_sub(MAX_RUNS);
     html! {
-        @for (place, (number, one)) in order.into_iter().take(MOST_RUNS).enumerate() {
+        @for (place, (number, one)) in order.into_iter().take(MAX_RUNS).enumerate() {
             details.run open[place == 0] {
                 summary {
                     "Run " (number) " " (badge(one.conclusion)) " "

@@ -205,7 +205,7 @@ fn class(data: &TimelineData, state: TimelineState) -> String {
     }
 }
 
-/// Faults and elections as coloured bands in the background.
+/// Faults and elections as colored bands in the background.
 fn bands(data: &TimelineData, layout: &Layout) -> Markup {
     let axis = layout.axis;
     let faults = data.faults.iter().map(|fault| ("band fault", fault));

@@ -19,7 +19,7 @@ use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 
 use super::outcome::produced;
-use super::{ANSWER_WITHIN, RunContext};
+use super::{ANSWER_TIMEOUT, RunContext};
 use crate::client::admin::{Admin, CoordinatorOf, NewTopic, ProducerIdentity};
 use crate::client::producer::{Acks, now_ms, produce_request};
 use crate::client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
@@ -40,7 +40,7 @@ const WRITES: f64 = 0.8;
 const TOMBSTONES: f64 = 0.1;
 /// This many keys are in use at once. After as many writes, a new one replaces the oldest.
 const KEYS: u64 = 5;
-const MOST_PARTITIONS: u32 = 3;
+const MAX_PARTITIONS: u32 = 3;
 /// Longer than the scenario waits for the transactional id, so that no timeout ends a transaction for it.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -118,7 +118,7 @@ impl Operator {
             partitions: Vec::new(),
             commits: Default::default(),
             writes: 0,
-            timeout: ANSWER_WITHIN,
+            timeout: ANSWER_TIMEOUT,
             rng: StdRng::seed_from_u64(seed),
         }
     }
@@ -138,7 +138,7 @@ impl Operator {
         match self.removal {
             _ if self.id.is_none() => self.create_again().await?,
             Removal::DeleteRecords if !is_write => self.delete_records().await?,
-            Removal::DeleteTopic if !is_write && count < MOST_PARTITIONS => {
+            Removal::DeleteTopic if !is_write && count < MAX_PARTITIONS => {
                 self.add_partition().await?;
             }
             Removal::DeleteTopic if !is_write => self.shrink().await?,

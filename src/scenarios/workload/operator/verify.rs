@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::acked::ReplicaLog;
-use super::{ANSWER_WITHIN, KEYS, Operator, Removal, RequestResult, check};
+use super::{ANSWER_TIMEOUT, KEYS, Operator, Removal, RequestResult, check};
 use crate::client::Connection;
 use crate::client::admin::{Admin, OffsetSpec};
 use crate::client::consumer::{Position, fetch};
@@ -20,7 +20,7 @@ const ACKED_RECORDS_KEPT: &str =
 impl Operator {
     /// Waits until the topic, its transactional id and its groups work, and compares each replica with the acks.
     pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
-        self.timeout = ANSWER_WITHIN;
+        self.timeout = ANSWER_TIMEOUT;
         let what = format!("{} accepts records", self.topic);
         until(&what, limit, async || {
             self.write_to_all().await.map_err(Unmet::observed)

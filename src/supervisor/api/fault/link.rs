@@ -2,7 +2,7 @@
 //!
 //! A [`LinkFault`] is about nodes, a [`LinkEffect`] about the bytes in one direction of one relay.
 //! [`LinkFault::on`] translates between them: it returns what happens to bytes from one node to
-//! another, whichever of the two dialled the connection.
+//! another, whichever of the two dialed the connection.
 
 use std::collections::BTreeSet;
 use std::fmt;

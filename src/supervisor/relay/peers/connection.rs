@@ -1,6 +1,6 @@
 //! Relays one connection: dials the other node and copies both directions until one side ends.
 //!
-//! 1. Wait until no fault blocks either direction. As on a real network, the dialled node does not
+//! 1. Wait until no fault blocks either direction. As on a real network, the dialed node does not
 //!    see a connection attempt during a cut. Otherwise it would accept a connection whose first
 //!    bytes are held back until the fault ends.
 //! 2. Dial the other node. If it refuses, reset the accepted connection.
@@ -26,7 +26,7 @@ use super::edge::{Direction, EdgeState};
 use super::stream_copier::{CopyEndpoints, StreamCopier};
 use crate::supervisor::api::LinkEffect;
 
-/// Timeout for dialling. On loopback it matters only if the backlog of the dialled node is full.
+/// Timeout for dialing. On loopback it matters only if the backlog of the dialed node is full.
 const DIAL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Where a connection goes, and the faults on the way.
@@ -114,14 +114,14 @@ pub fn prepare(client: &TcpStream) -> io::Result<()> {
 
 fn dial(upstream: SocketAddr) -> io::Result<impl Future<Output = io::Result<TcpStream>>> {
     let socket = TcpSocket::new_v4()?;
-    // Set this before dialling. If the task is cancelled while it dials, the connection is reset
+    // Set this before dialing. If the task is cancelled while it dials, the connection is reset
     // too.
     socket.set_zero_linger()?;
     socket.set_nodelay(true)?;
     Ok(socket.connect(upstream))
 }
 
-/// Waits until no fault blocks either direction. Fails if the dialling node closes the connection
+/// Waits until no fault blocks either direction. Fails if the dialing node closes the connection
 /// first.
 async fn wait_until_open(
     client: TcpStream,

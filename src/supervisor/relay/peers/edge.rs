@@ -112,7 +112,7 @@ impl Relay {
         Ok((relay, RelayControl(control)))
     }
 
-    /// The address to which the dialling node connects.
+    /// The address to which the dialing node connects.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -167,9 +167,9 @@ async fn accept(listener: &TcpListener) -> TcpStream {
 /// A direction through a relay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
-    /// From the node that dials to the node that is dialled.
+    /// From the node that dials to the node that is dialed.
     Forward,
-    /// From the dialled node back to the node that dialled.
+    /// From the dialed node back to the node that dialed.
     Backward,
 }
 

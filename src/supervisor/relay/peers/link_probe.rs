@@ -25,7 +25,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const API_VERSIONS: &[u8] = b"\0\0\0\x0a\0\x12\0\0\0\0\0\0\0\0";
 
 /// How long a relay may take to report a probe, on a busy machine.
-const HELD_WITHIN: Duration = Duration::from_secs(3);
+const RELAY_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a probe that a relay has reported must get no answer. Working links answer in a few ms.
 const SILENT_FOR: Duration = Duration::from_millis(40);
 
@@ -44,7 +44,7 @@ pub enum LinkProbeError {
 /// Proves the faults of one relay.
 #[derive(Debug, Clone)]
 pub struct RelayProbe {
-    /// The node that dials, and the node that is dialled.
+    /// The node that dials, and the node that is dialed.
     pub edge: (NodeId, NodeId),
     pub address: SocketAddr,
     pub greeting: &'static [u8],
@@ -67,7 +67,7 @@ impl RelayProbe {
             while !reports.recv().await.is_ok_and(is_proof) {}
             stream
         };
-        let stream = timeout(HELD_WITHIN, reported)
+        let stream = timeout(RELAY_REPORT_TIMEOUT, reported)
             .await
             .map_err(|_elapsed| LinkProbeError::NotHeld)?;
         let answer = timeout(SILENT_FOR, async { greet(stream?, self.greeting).await }).await;

@@ -1,4 +1,4 @@
-//! Relays that inject network faults. Each edge (a pair of dialling and dialled node) has one.
+//! Relays that inject network faults. Each edge (a pair of dialing and dialed node) has one.
 //!
 //! Guarantees:
 //! - Without a fault, bytes pass through without timers.
@@ -35,7 +35,7 @@ use crate::model::{Engine, NodeId, PortPlan};
 use crate::supervisor::api::{LinkEffect, LinkFault};
 use edge::{Relay, RelayControl};
 
-/// The node that dials, and the node that is dialled.
+/// The node that dials, and the node that is dialed.
 type Edge = (NodeId, NodeId);
 
 /// All relays of a cluster. Dropping this value closes the relays.

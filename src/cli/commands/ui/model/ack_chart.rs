@@ -25,7 +25,7 @@ const KEPT: usize = 600;
 const STEADY: u32 = 10;
 /// Maximum of [`PartitionRate::steady`], which counts samples with at least [`FLOW`] records.
 /// Without a maximum, a long flow that becomes slow would count as steady for too long.
-const MOST_STEADY: u32 = 2 * STEADY;
+const MAX_STEADY: u32 = 2 * STEADY;
 /// Minimum number of records in a sample of a steady flow. A slower flow has samples without
 /// records although no partition is stalled.
 const FLOW: i64 = 2;
@@ -218,7 +218,7 @@ impl PartitionRate {
         let risen = std::mem::take(&mut self.risen);
         if risen > 0 {
             self.steady = if risen >= FLOW * i64::from(spans) {
-                (self.steady + spans).min(MOST_STEADY)
+                (self.steady + spans).min(MAX_STEADY)
             } else {
                 // A sample just before an outage may have few records. It lowers the counter only a
                 // little, so that the flow still counts as steady.

@@ -21,7 +21,7 @@ const TOPIC: &str = "ui-load";
 /// Interval between two records.
 const PACE: Duration = Duration::from_millis(10);
 const VALUE: [u8; 100] = [b'.'; 100];
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Produces records until the future is dropped. Reports an error if it cannot start.
 pub async fn run(cluster: ClusterName, outbox: Sender<Message>) {
@@ -56,7 +56,7 @@ async fn open(cluster: &ClusterName) -> Result<Producer, String> {
         match create(*broker).await {
             Ok(()) => {
                 let settings = ProducerSettings::new(brokers.clone(), TOPIC);
-                let opened = Producer::open(settings, ANSWER_WITHIN).await;
+                let opened = Producer::open(settings, ANSWER_TIMEOUT).await;
                 return opened.map_err(|error| error.to_string());
             }
             Err(reason) => last = reason,
@@ -66,7 +66,7 @@ async fn open(cluster: &ClusterName) -> Result<Producer, String> {
 }
 
 async fn create(broker: SocketAddr) -> Result<(), String> {
-    let admin = Admin::connect(broker, ANSWER_WITHIN).await;
+    let admin = Admin::connect(broker, ANSWER_TIMEOUT).await;
     let admin = admin.map_err(|error| error.to_string())?;
     let topic = NewTopic {
         name: String::from(TOPIC),

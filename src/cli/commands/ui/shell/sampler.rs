@@ -20,12 +20,12 @@ use crate::supervisor::ClusterStatus;
 
 /// Interval between two samples: half a column of the chart of acks.
 const SAMPLE: Duration = Duration::from_millis(50);
-const ANSWER_WITHIN: Duration = Duration::from_millis(45);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(45);
 /// Minimum time between two samples. A sample taken sooner may contain no new records, which the
 /// chart would show as an outage. Such a sample is dropped, and the next one covers its time, too.
 const TOO_SOON: Duration = Duration::from_millis(40);
 /// A sample covers at most one minute, to limit the work after the dashboard was suspended.
-const MOST_SPANS: u128 = 1_200;
+const MAX_SPANS: u128 = 1_200;
 /// CPU and memory usage are measured once in this many samples: each second.
 const MEASURE_EACH: u32 = 20;
 
@@ -131,7 +131,7 @@ impl Sampler {
         self.last = Some((due, taken));
         let elapsed = due.duration_since(last_due).as_millis();
         let spans = (elapsed + SAMPLE.as_millis() / 2) / SAMPLE.as_millis();
-        Some(spans.clamp(1, MOST_SPANS) as u32)
+        Some(spans.clamp(1, MAX_SPANS) as u32)
     }
 }
 
@@ -141,7 +141,7 @@ async fn request_status(
 ) -> Option<(StatusConnection, NodeStatus)> {
     let mut open = match open {
         Some(open) => open,
-        None => StatusConnection::open(node.port, ANSWER_WITHIN).await?,
+        None => StatusConnection::open(node.port, ANSWER_TIMEOUT).await?,
     };
     let status = open.get(node.node).await?;
     Some((open, status))

@@ -9,7 +9,7 @@
 //! $ the last command and how it went
 //! keys, with their equivalent commands
 //! ```
-//! Each state is shown by a word or a symbol, and colour only repeats it. Control characters in
+//! Each state is shown by a word or a symbol, and color only repeats it. Control characters in
 //! external text are escaped, and text that does not fit is cut.
 
 mod absent;
@@ -33,7 +33,7 @@ use super::model::Model;
 use crate::cli::output::render::Tone;
 use crate::supervisor::escape;
 
-/// Determines how a [`Tone`] is drawn. Without colour, tones differ only by bold and dim text.
+/// Determines how a [`Tone`] is drawn. Without color, tones differ only by bold and dim text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Theme {
     Colored,

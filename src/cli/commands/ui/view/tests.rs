@@ -346,7 +346,7 @@ fn an_outage_has_a_shape_of_its_own() {
 }
 
 #[test]
-fn without_colour_the_same_is_said() {
+fn without_color_the_same_is_said() {
     let mut terminal = Terminal::new(TestBackend::new(LARGE.0, LARGE.1)).unwrap();
     let model = killed();
     let plain = picture(&model, LARGE);

@@ -13,7 +13,7 @@ use crate::protocol::records::{
 /// The first version whose clients support zstd (KIP-110).
 const ZSTD: i16 = 7;
 /// The most invalid records of a batch that a response names. A small compressed batch can have a million.
-const MOST_NAMED: usize = 1000;
+const MAX_NAMED_RECORDS: usize = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RejectedBatch {
@@ -131,7 +131,10 @@ impl BatchValidator {
             .zip(records(batch)?)
             .filter(|(_, record)| record.timestamp != -1 && !allowed.contains(&record.timestamp));
         Err(RejectedBatch {
-            records: wrong.map(|(index, _)| index).take(MOST_NAMED).collect(),
+            records: wrong
+                .map(|(index, _)| index)
+                .take(MAX_NAMED_RECORDS)
+                .collect(),
             ..RejectedBatch::new(ResponseError::InvalidTimestamp, message)
         })
     }
@@ -175,7 +178,7 @@ fn with_max_timestamp(batch: Bytes, header: &BatchHeader, max: i64) -> Bytes {
 fn check_keys(batch: &Bytes) -> Result<(), RejectedBatch> {
     let (mut index, mut without_key) = (0, Vec::new());
     filter(batch, |record| {
-        if record.key.is_none() && without_key.len() < MOST_NAMED {
+        if record.key.is_none() && without_key.len() < MAX_NAMED_RECORDS {
             without_key.push(index);
         }
         index += 1;

@@ -17,9 +17,9 @@ use crate::protocol::records::{BatchHeader, Compression};
 /// Limits the memory for decompressed records, which is 64 MiB for each thread.
 static DECOMPRESSION_PERMITS: Semaphore = Semaphore::const_new(2);
 /// Limits the batches of a request after the topic's compression was applied, which can expand them.
-const MOST_BYTES: usize = defaults::MAX_FRAME_BYTES;
+const MAX_BYTES: usize = defaults::MAX_FRAME_BYTES;
 /// Limits the work for a request, which can have thousands of batches that expand to 64 MiB each.
-const MOST_TIME: Duration = Duration::from_secs(2);
+const MAX_TIME: Duration = Duration::from_secs(2);
 
 pub type CheckedBatch = Result<Bytes, RejectedBatch>;
 
@@ -51,7 +51,7 @@ pub fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
     })
 }
 
-/// Batches after [`MOST_TIME`] or [`MOST_BYTES`] get a retriable error.
+/// Batches after [`MAX_TIME`] or [`MAX_BYTES`] get a retriable error.
 pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> ValidatedRequest {
     let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
     let validator = BatchValidator {
@@ -66,7 +66,7 @@ pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> V
             .ok_or(ResponseError::UnknownTopicOrPartition);
         batches.extend(data.partition_data.iter().map(|partition| {
             let configs = image.topic_configs(topic?, (spec.node, &spec.settings));
-            if bytes > MOST_BYTES || began.elapsed() > MOST_TIME {
+            if bytes > MAX_BYTES || began.elapsed() > MAX_TIME {
                 return Err(ResponseError::RequestTimedOut.into());
             }
             let batch = validator.check(partition.records.clone().unwrap_or_default(), configs)?;

@@ -20,7 +20,7 @@ pub(super) const TERMS: Term = 2;
 /// The longest log that the checker explores. The first entry is the membership.
 pub(super) const ENTRIES: u8 = 4;
 
-/// Index of a replica. Replica 0 initialises the group.
+/// Index of a replica. Replica 0 initializes the group.
 pub(super) type Node = usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -98,7 +98,7 @@ function notReady(cluster) {
   return 2 * heard <= cluster.nodes.length ? "no majority" : "not ready";
 }
 
-// Each state has a shape and a word, so that users do not depend on its colour.
+// Each state has a shape and a word, so that users do not depend on its color.
 function nodeState(node, cluster) {
   if (node.self) {
     if (cluster.leaving) return ["◐", "warn", "leaving", ""];

@@ -58,7 +58,7 @@ fn odd_documents_are_capped_and_found() {
     assert_eq!(fixture.find(any_of(path("\\"), "slash")), [5]);
     assert_eq!(fixture.find(any_of(path("é😀"), "wide")), [5]);
     assert_eq!(fixture.find(any_of(Field::AllText, "zero")), [5]);
-    assert!(fixture.index.mapping().len() <= indexed_record::MOST_PATHS);
+    assert!(fixture.index.mapping().len() <= indexed_record::MAX_PATHS);
 }
 
 #[test]

@@ -42,13 +42,13 @@ impl Cluster {
         self.relays.dial_address(from, to).unwrap()
     }
 
-    /// A connection that `from` dials to `to`: first the dialling end, then the accepted end.
+    /// A connection that `from` dials to `to`: first the dialing end, then the accepted end.
     async fn connected(&self, from: NodeId, to: NodeId) -> (TcpStream, TcpStream) {
-        let dialling = soon(TcpStream::connect(self.address(from, to)))
+        let dialing = soon(TcpStream::connect(self.address(from, to)))
             .await
             .unwrap();
-        let (dialled, _) = soon(self.nodes[to.position()].accept()).await.unwrap();
-        (dialling, dialled)
+        let (dialed, _) = soon(self.nodes[to.position()].accept()).await.unwrap();
+        (dialing, dialed)
     }
 }
 
@@ -67,23 +67,23 @@ async fn every_ordered_pair_has_its_own_relay() {
 #[tokio::test]
 async fn a_cut_is_one_way_on_both_connections_of_the_pair() {
     let cluster = Cluster::new(2).await;
-    let (mut one_dialled, mut two_accepted) = cluster.connected(ONE, TWO).await;
-    let (mut two_dialled, mut one_accepted) = cluster.connected(TWO, ONE).await;
+    let (mut one_dialed, mut two_accepted) = cluster.connected(ONE, TWO).await;
+    let (mut two_dialed, mut one_accepted) = cluster.connected(TWO, ONE).await;
     cluster
         .relays
         .set_faults(&[&LinkFault::Cut { from: ONE, to: TWO }]);
 
-    write_text(&mut one_dialled, "lost").await;
+    write_text(&mut one_dialed, "lost").await;
     write_text(&mut one_accepted, "lost").await;
     write_text(&mut two_accepted, "heard").await;
-    write_text(&mut two_dialled, "heard").await;
-    expect_text(&mut one_dialled, "heard").await;
+    write_text(&mut two_dialed, "heard").await;
+    expect_text(&mut one_dialed, "heard").await;
     expect_text(&mut one_accepted, "heard").await;
     is_silent(&mut two_accepted).await;
-    is_silent(&mut two_dialled).await;
+    is_silent(&mut two_dialed).await;
 
     cluster.relays.set_faults(&[]);
-    for socket in [&mut one_dialled, &mut two_accepted, &mut two_dialled] {
+    for socket in [&mut one_dialed, &mut two_accepted, &mut two_dialed] {
         is_reset(socket).await;
     }
 }

@@ -245,15 +245,15 @@ async fn a_dial_through_a_drop_is_not_seen_and_its_heal_resets_it() {
         let mut client = stage.dial().await;
         write_text(&mut client, "hello").await;
         is_silent(&mut client).await;
-        let dialled = timeout(Duration::from_millis(30), stage.upstream.accept()).await;
-        assert!(dialled.is_err(), "the dialled node saw the dial");
+        let dialed = timeout(Duration::from_millis(30), stage.upstream.accept()).await;
+        assert!(dialed.is_err(), "the dialed node saw the dial");
         stage.control.set(Pass, Pass);
         is_reset(&mut client).await;
     }
 }
 
 #[tokio::test]
-async fn who_gives_up_dialling_through_a_drop_is_forgotten() {
+async fn who_gives_up_dialing_through_a_drop_is_forgotten() {
     let stage = Stage::new().await;
     stage.control.set(Pass, Drop);
     let mut client = stage.dial().await;

@@ -1,3 +1,0 @@
-module chronik-dev/clients/go
-
-go 1.22

@@ -1,0 +1,3 @@
+module chronik-dev/libraries/go
+
+go 1.22

@@ -1,0 +1,135 @@
+//! Formats the result of a check: headline, table of invariants, record counts and violations.
+//!
+//! A history file can come from anybody, so control characters in its texts are escaped.
+
+use super::{Style, Table};
+use crate::scenarios::Invariant;
+use crate::scenarios::checker::{
+    CheckReport, Counts, InvariantReport, InvariantResult, Verdict, Violation,
+};
+use crate::scenarios::history::Header;
+use crate::supervisor::escape;
+
+/// Number of violations per invariant that are shown with their evidence. The JSON output has the
+/// evidence of all listed violations.
+const EXPLAINED: usize = 2;
+
+pub fn text(header: &Header, judgment: &CheckReport, style: Style) -> String {
+    let mut parts = vec![
+        headline(header, judgment, style),
+        invariant_table(judgment, style),
+        counts(&judgment.counts),
+    ];
+    parts.extend(gaps(judgment));
+    if judgment.verdict != Verdict::Passed {
+        let reasons = judgment.reasons.iter();
+        let reasons = reasons.map(|reason| format!("{} {}", style.yellow("why:"), escape(reason)));
+        parts.push(reasons.collect::<Vec<_>>().join("\n"));
+    }
+    let broken = judgment
+        .invariants
+        .iter()
+        .filter(|verdict| verdict.broken > 0);
+    parts.extend(broken.map(|verdict| violations(verdict, style)));
+    parts.join("\n\n")
+}
+
+/// `✓ pass  leader-failover, seed 7, on dev`.
+fn headline(header: &Header, judgment: &CheckReport, style: Style) -> String {
+    let word = match judgment.verdict {
+        Verdict::Passed => style.green("✓ pass"),
+        Verdict::Failed => style.red("✗ fail"),
+        Verdict::ExpectedLoss => style.yellow("! expected loss"),
+        Verdict::Unknown => style.yellow("? unknown"),
+    };
+    let (scenario, target) = (escape(&header.scenario), escape(&header.target));
+    format!("{word}  {scenario}, seed {}, on {target}", header.seed)
+}
+
+fn invariant_table(judgment: &CheckReport, style: Style) -> String {
+    let mut table = Table::new(&["INVARIANT", "RESULT", "EXAMINED", "VIOLATIONS", "REMARK"]);
+    for verdict in &judgment.invariants {
+        let is_shown_below = verdict.invariant == Invariant::Progress && verdict.examined > 0;
+        let remark = verdict.remarks.first().filter(|_| !is_shown_below);
+        table.add_row([
+            verdict.invariant.to_string(),
+            paint(verdict.result, style),
+            verdict.examined.to_string(),
+            verdict.broken.to_string(),
+            escape(remark.map_or("", String::as_str)),
+        ]);
+    }
+    table.text()
+}
+
+/// The exceptions that the scenario made, and the longest gap of each kind of client.
+fn gaps(judgment: &CheckReport) -> Option<String> {
+    let progress = judgment.invariant(Invariant::Progress);
+    let lines: Vec<String> = progress
+        .remarks
+        .iter()
+        .map(|remark| escape(remark))
+        .collect();
+    (progress.examined > 0).then(|| lines.join("\n"))
+}
+
+fn paint(result: InvariantResult, style: Style) -> String {
+    match result {
+        InvariantResult::Passed => style.green("✓ passed"),
+        InvariantResult::Failed => style.red("✗ failed"),
+        InvariantResult::ExpectedLoss => style.yellow("! expected loss"),
+        InvariantResult::Unknown => style.yellow("? unknown"),
+        InvariantResult::NotApplicable => style.dim("- not applicable"),
+    }
+}
+
+/// `records: 900 acked, 900 read, ...`. Counts that the check did not determine are left out.
+fn counts(counts: &Counts) -> String {
+    let named = [
+        ("acked", counts.acked),
+        ("read back from every replica", counts.read),
+        ("lost", counts.lost),
+        ("duplicated", counts.duplicated),
+        ("duplicated as allowed", counts.duplicates_allowed),
+        ("reordered", counts.reordered),
+        ("of unknown outcome", counts.unknown),
+    ];
+    let seen = named
+        .iter()
+        .filter_map(|(name, count)| Some(format!("{} {name}", (*count)?)));
+    let seen: Vec<String> = seen.collect();
+    if seen.is_empty() {
+        return String::from("records: none were examined");
+    }
+    format!("records: {}", seen.join(", "))
+}
+
+fn violations(verdict: &InvariantReport, style: Style) -> String {
+    let shown = verdict.anomalies.len() as u64;
+    let (explained, named) = verdict
+        .anomalies
+        .split_at(EXPLAINED.min(verdict.anomalies.len()));
+    let mut lines: Vec<String> = explained.iter().map(|one| explain(one, style)).collect();
+    lines.extend(named.iter().map(|one| name(one, style)));
+    if verdict.broken > shown {
+        let more = verdict.broken - shown;
+        lines.push(style.dim(&format!("  and {more} more of {}", verdict.invariant)));
+    }
+    lines.join("\n")
+}
+
+fn name(violation: &Violation, style: Style) -> String {
+    let what = escape(&violation.what);
+    format!("{} {}: {what}", style.red("✗"), violation.invariant)
+}
+
+fn explain(violation: &Violation, style: Style) -> String {
+    let mut lines = vec![name(violation, style)];
+    lines.extend(violation.evidence.iter().map(|evidence| {
+        let at = style.dim(&format!("{:>12.3} ms", evidence.at.0 as f64 / 1e3));
+        format!("  {at}  {}", escape(&evidence.what))
+    }));
+    let repeat = escape(&violation.repeat);
+    lines.push(format!("  {} {repeat}", style.cyan("repeat:")));
+    lines.join("\n")
+}

@@ -1,0 +1,65 @@
+//! Replaces the initializers of new partitions that have no leader yet.
+//!
+//! For each new partition, metadata names the node that has to initialize the Raft group. If that
+//! node fails before it does so, the metadata leader has to name another node.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use super::LeaderTable;
+use crate::model::{GroupId, NodeId};
+use crate::node::metadata::{Command, MetadataImage};
+
+/// If a new partition's group has no leader after this time, another node has to initialize it.
+const FIRST_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout doubles with each further initializer of a partition, up to this limit, so that
+/// metadata is not changed too often.
+const MAX_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub struct InitializerReplacer {
+    /// For each partition that has never had a leader: when another node replaces its initializer,
+    /// and the timeout that ends then. The next timeout is twice as long.
+    leaderless: HashMap<GroupId, (Instant, Duration)>,
+}
+
+impl InitializerReplacer {
+    /// For each initializer whose timeout has passed, returns the metadata command that names
+    /// another live replica instead.
+    pub fn replace(
+        &mut self,
+        image: &MetadataImage,
+        leaders: &LeaderTable,
+        live: &[NodeId],
+    ) -> Vec<Command> {
+        let now = Instant::now();
+        let before = std::mem::take(&mut self.leaderless);
+        let mut commands = Vec::new();
+        for topic in image.topics.values() {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let group = topic.group(index);
+                if leaders.get(group).is_some() {
+                    continue;
+                }
+                let first = (now + FIRST_TIMEOUT, FIRST_TIMEOUT);
+                let (deadline, timeout) = *before.get(&group).unwrap_or(&first);
+                if now < deadline {
+                    self.leaderless.insert(group, (deadline, timeout));
+                    continue;
+                }
+                let timeout = (timeout * 2).min(MAX_TIMEOUT);
+                self.leaderless.insert(group, (now + timeout, timeout));
+                let is_other =
+                    |node: &&NodeId| live.contains(node) && **node != partition.initializer;
+                if let Some(node) = partition.replicas.iter().find(is_other) {
+                    commands.push(Command::SetInitializer {
+                        topic: topic.id,
+                        partition: index,
+                        node: *node,
+                    });
+                }
+            }
+        }
+        commands
+    }
+}

@@ -119,7 +119,7 @@ mod tests {
     async fn a_wait_that_fails_says_what_it_saw() {
         let within = Duration::from_millis(10);
         let waited = until_now("a leader is named", within, || {
-            Err::<(), _>(String::from("no leader"))
+            Err::<(), _>(unmet!("no leader"))
         });
         let error = waited.await.unwrap_err();
         assert_eq!(

@@ -13,7 +13,7 @@ use crate::model::{
     BootId, ClusterId, GroupId, MemberId, NodePorts, NodeSpec, Settings, SyncMode, TopicId,
 };
 use crate::node::leadership::GossipSender;
-use crate::node::link::{Links, PeerHandler, PeerMethod};
+use crate::node::link::{Links, PeerError, PeerHandler, PeerMethod};
 use crate::node::raft::{
     GroupDeps, GroupEvents, GroupMembership, LogLoss, MembershipChange, ReplicaNodes,
 };

@@ -9,7 +9,7 @@ use kafka_protocol::ResponseError;
 use super::PARTITIONS;
 use crate::client::ErrorCode;
 use crate::model::{Capability, NodeId};
-use crate::scenarios::error::{ScenarioError, unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
 use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
 use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;

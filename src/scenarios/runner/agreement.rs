@@ -156,7 +156,9 @@ mod tests {
 
     #[test]
     fn a_difference_in_a_topic_is_named() {
-        let check = |change: fn(&mut ClusterView)| in_sync(&views(change), "orders", 1);
+        let check = |change: fn(&mut ClusterView)| {
+            in_sync(&views(change), "orders", 1).map_err(|unmet| unmet.to_string())
+        };
         assert_eq!(check(|_| ()), Ok(()));
         let id = check(|view| view.topics[0].id = Some(TopicId::random()));
         assert!(id.unwrap_err().contains("different ids"));
@@ -174,7 +176,8 @@ mod tests {
     #[test]
     fn a_wrong_port_controller_or_cluster_id_fails_and_other_hosts_are_returned() {
         let known = BTreeMap::from([(ONE, address("127.0.0.1:9092"))]);
-        let check = |change: fn(&mut ClusterView)| other_addresses(&views(change), &known);
+        let check =
+            |change: fn(&mut ClusterView)| other_addresses(&views(change), &known).map_err(drop);
         assert_eq!(check(|_| ()), Ok(Vec::new()));
         assert!(check(|view| view.cluster_id = None).is_err());
         assert!(check(|view| view.controller = None).is_err());

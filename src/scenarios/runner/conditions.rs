@@ -459,7 +459,7 @@ mod tests {
     fn a_replica_is_complete_when_it_has_what_was_committed() {
         let leader = replica(1, "leader", 10, &[1, 2]);
         let goal = high_watermarks(&[leader, replica(2, "follower", 4, &[1, 2])]);
-        let says = |replica: NodeStatus| is_complete(&replica, &goal);
+        let says = |replica: NodeStatus| is_complete(&replica, &goal).map_err(drop);
         assert_eq!(says(replica(2, "follower", 10, &[1, 2])), Ok(()));
         for incomplete in [
             replica(2, "follower", 9, &[1, 2]),

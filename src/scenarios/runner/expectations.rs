@@ -9,7 +9,7 @@ use futures::future::{try_join, try_join_all};
 use super::scenario_run::ScenarioRun;
 use crate::model::Capability;
 use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
-use crate::scenarios::error::{ScenarioError, Unmet, until, until_now};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until, until_now};
 use crate::scenarios::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
     ProduceAttempt, TopicPartition, extension, millis,
@@ -63,7 +63,7 @@ impl ScenarioRun {
 
     /// Expects that no record is acked that was sent more than [`IN_FLIGHT`] after `since`.
     pub fn expect_no_acks(&self, what: &str, since: Micros) {
-        let acked: Option<String> = self.context.recorder.with_history(|history| {
+        let acked = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
             let late = |at: Micros| at.since(since) > IN_FLIGHT;
             // Apache Kafka acks an idempotent retry of a batch that it had committed before.
@@ -142,7 +142,7 @@ impl ScenarioRun {
             let are_settled = self.workloads.iter().all(Workload::is_group_settled);
             are_settled
                 .then(|| self.now())
-                .ok_or_else(|| String::from(UNSETTLED))
+                .ok_or_else(|| UNSETTLED.into())
         })
         .await
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::{ScenarioError, unmet, until, until_now};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until, until_now};
 use crate::scenarios::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
 use crate::scenarios::metrics::{OffsetAtTime, available, is_down, reached};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, Workload};

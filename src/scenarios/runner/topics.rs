@@ -6,7 +6,7 @@ use super::scenario_run::ScenarioRun;
 use crate::client::admin::NewTopic;
 use crate::client::{ErrorCode, bootstrap};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
 use crate::scenarios::history::{Event, Topic, TopicDeleted};
 use crate::scenarios::workload::LoadTopic;
 

@@ -159,8 +159,10 @@ mod tests {
             ..acked()
         };
         assert_eq!(
-            acked.check(&log(1, &[1, 2, 3]), Removal::DeleteRecords),
-            Ok(1)
+            acked
+                .check(&log(1, &[1, 2, 3]), Removal::DeleteRecords)
+                .unwrap(),
+            1
         );
         assert!(
             acked
@@ -172,7 +174,7 @@ mod tests {
     #[test]
     fn an_acked_offset_keeps_its_record() {
         let mut log = log(0, &[0, 1, 2, 3]);
-        assert_eq!(acked().check(&log, Removal::DeleteTopic), Ok(0));
+        assert_eq!(acked().check(&log, Removal::DeleteTopic).unwrap(), 0);
         log.records.get_mut(&1).unwrap().value = None;
         assert!(acked().check(&log, Removal::DeleteTopic).is_err());
     }

@@ -8,7 +8,7 @@ use crate::client::admin::{Admin, CoordinatorOf};
 use crate::client::group::{Membership, offsets};
 use crate::client::{CallError, Connection, ErrorCode};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, until};
+use crate::scenarios::error::{ScenarioError, Unmet, until};
 
 /// Groups with consecutive names are in different partitions of `__consumer_offsets`, which has three by default.
 pub const GROUPS: usize = 3;

@@ -46,7 +46,8 @@ ACCEPTED = {
         "send returned without an ack",
     ),
     "sarama 1.43.3": under_kills(
-        "the client forgets sequence numbers of buffered records (IBM/sarama#3362)", "out of order sequence|out of sequence"
+        "the client forgets sequence numbers of buffered records (IBM/sarama#3362)",
+        "out of order sequence|out of sequence",
     ),
     "sarama's tests": [
         Failure(

@@ -1,9 +1,7 @@
 """Three nodes of Apache Kafka, to record what it does."""
 
-import os
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 SETTINGS = """\
@@ -33,7 +31,15 @@ class Apache:
             file = Path(self.folder.name) / f"{node}.properties"
             file.write_text(SETTINGS.format(node=node, folder=self.folder.name))
             # Without this feature a topic has no config that it was not given.
-            words = ["format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", file, "--feature", "eligible.leader.replicas.version=0"]
+            words = [
+                "format",
+                "-t",
+                "4L6g3nShT-eMCtK--X86sw",
+                "-c",
+                file,
+                "--feature",
+                "eligible.leader.replicas.version=0",
+            ]
             subprocess.run([*self.command("kafka.tools.StorageTool"), *words], check=True, stdout=subprocess.DEVNULL)
             log = open(file.with_suffix(".log"), "w")
             self.nodes.append(subprocess.Popen([*self.command("kafka.Kafka"), file], stdout=log, stderr=log))

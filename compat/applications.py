@@ -14,7 +14,13 @@ CLIENTS = {".py": "confluent-kafka", ".java": "Java", ".go": "franz-go", ".js": 
 PRODUCERS = {"librdkafka": PROGRAMS / "one_by_one.py", "Java": PROGRAMS / "OneByOne.java"}
 # The correct service, the faulty one, the finding about it, and the fault and the options that expose it.
 PAIRS = [
-    ("python/billing.py", "python/billing_commits_early.py", "missing-output", "app-kill", "--expect=orders -> invoices"),
+    (
+        "python/billing.py",
+        "python/billing_commits_early.py",
+        "missing-output",
+        "app-kill",
+        "--expect=orders -> invoices",
+    ),
     ("java/Payments.java", "java/PaymentsIgnoresErrors.java", "unacked", "network-partition"),
     ("go/shipping.go", "node/shipping_without_idempotence.js", "duplicate", "lost-responses", "--strict"),
 ]

@@ -8,8 +8,8 @@ import time
 from functools import partial
 from pathlib import Path
 
-from cluster import Cluster
 from applications import PRODUCERS, run_with_fault
+from cluster import Cluster
 from registries import INSTALLED, maven
 
 OLD, NEW = "3.9.1", "4.1.1"

@@ -15,7 +15,12 @@ PYTHON_CODECS = ["lz4==4.4.4", "python-snappy==0.7.3", "zstandard==0.25.0"]
 
 MATRIX = [
     Client("kcat", ["Debian"], debian("kcat", "kcat"), kafka("kcat.sh")),
-    Client("confluent-kafka", ["2.0.2", "2.16.0"], pypi("confluent-kafka=={}"), kafka("confluent.py", copier="confluent.py")),
+    Client(
+        "confluent-kafka",
+        ["2.0.2", "2.16.0"],
+        pypi("confluent-kafka=={}"),
+        kafka("confluent.py", copier="confluent.py"),
+    ),
     Client("kafka-python", ["2.0.2", "3.0.0"], pypi("kafka-python=={}", *PYTHON_CODECS), kafka("kafka_python.py")),
     Client("kafkajs", ["1.16.0", "2.2.4"], npm("kafkajs@{}"), kafka("kafkajs.js", "none gzip")),
     Client("Java", ["2.8.2", "3.9.1", "4.1.1"], maven("kafka-clients"), kafka("Java.java", copier="Java.java")),
@@ -40,7 +45,12 @@ MATRIX = [
         "sarama's tests",
         ["1.62.0"],
         go("github.com/IBM/sarama@v{}", "github.com/Shopify/toxiproxy/v2@v2.11.0"),
-        go_tests("github.com/IBM/sarama", "-tags=functional", "-run=Func|Matrix|Consumer|Interceptors", environment=sarama_servers),
+        go_tests(
+            "github.com/IBM/sarama",
+            "-tags=functional",
+            "-run=Func|Matrix|Consumer|Interceptors",
+            environment=sarama_servers,
+        ),
         cluster=(5, ["auto.create.topics.enable=false"]),
     ),
     Client("librdkafka's tests", ["3.6.1"], librdkafka, librdkafka_tests, cluster=(3, ["num.partitions=4"])),

@@ -13,8 +13,11 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+
   build:
-    needs: test
+    needs: [test, nightly]
     strategy:
       fail-fast: false
       matrix:

@@ -28,4 +28,3 @@ jobs:
         if: runner.os == 'Linux'
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: ${{ matrix.command }}
-        env: { ALLOW_SUDO: 1 }

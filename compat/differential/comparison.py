@@ -82,7 +82,7 @@ class Comparison:
         groups.describe_group(client, 5)
 
     def run(self, step):
-        """Returns what our node's client observed. The brokers' states differ after a difference, so it is the last step."""
+        """Returns what our node's client observed. After a difference, no further step may follow."""
         self.steps.append(step)
         ours, kafka = BOTH.map(observe, self.clients, [step] * 2)
         if ours == kafka and any(map(groups.is_waiting, self.clients)):
@@ -100,7 +100,7 @@ class Comparison:
         quiet_at = time.monotonic() + QUIET_SECONDS
 
         def is_settled():
-            for client, observed in zip(self.clients, observations):
+            for client, observed in zip(self.clients, observations, strict=True):
                 observed.update(groups.arrivals(client))
             is_quiet = time.monotonic() > quiet_at or not any(map(groups.is_waiting, self.clients))
             return is_quiet and observations[0].keys() == observations[1].keys()

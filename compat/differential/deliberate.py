@@ -159,7 +159,8 @@ DELIBERATE = [
     ),
     Deliberate(
         "sync-of-a-removed-member",
-        "If a member is removed while its SyncGroup waits, that request gets UNKNOWN_MEMBER_ID. Kafka never answers it.",
+        "If a member is removed while its SyncGroup waits, that request gets UNKNOWN_MEMBER_ID. "
+        "Kafka never answers it.",
         is_sync_unanswered,
     ),
     Deliberate(

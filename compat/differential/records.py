@@ -114,8 +114,8 @@ def list_offsets_of_all_records(client, topic):
     """Searches for the timestamp of each record."""
     found = {}
     for partition in range(len(describe(client, topic).partitions)):
-        for time in {time for _, _, _, time in read_all(client, topic, partition)} - {None, "now"}:
-            found[partition, time] = list_offset(client, topic, partition, client.epoch_ms + time).offset
+        for millis in {millis for _, _, _, millis in read_all(client, topic, partition)} - {None, "now"}:
+            found[partition, millis] = list_offset(client, topic, partition, client.epoch_ms + millis).offset
     return {"offsets": sorted(found.items())} if found else {"error": "skipped"}
 
 

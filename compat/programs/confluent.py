@@ -40,7 +40,9 @@ def consume(topic, group, count):
     consumer.subscribe([topic])
     for _ in range(int(count)):
         message = next_message(consumer)
-        print(message.partition(), message.offset(), message.key().decode(), message.value().decode(), sep="|", flush=True)
+        print(
+            message.partition(), message.offset(), message.key().decode(), message.value().decode(), sep="|", flush=True
+        )
     consumer.commit(asynchronous=False)
     consumer.close()
 

@@ -27,7 +27,7 @@ def produce(topic, codec):
 def consume(topic, group, count):
     options = {"auto_offset_reset": "earliest", "enable_auto_commit": False, "consumer_timeout_ms": 60000}
     consumer = KafkaConsumer(topic, **SERVERS, group_id=group, **options)
-    for _, record in zip(range(int(count)), consumer):
+    for _, record in zip(range(int(count)), consumer, strict=False):
         print(record.partition, record.offset, record.key.decode(), record.value.decode(), sep="|", flush=True)
     consumer.commit()
     consumer.close()

@@ -56,17 +56,14 @@ def load():
 def check_formats():
     for address in NODES:
         classic, open_metrics = scrape(address, CLASSIC), scrape(address, OPEN)
-        linted = subprocess.run(
-            ["promtool", "check", "metrics"], input=classic, text=True, capture_output=True
-        )
+        linted = subprocess.run(["promtool", "check", "metrics"], input=classic, text=True, capture_output=True)
         told = linted.stdout + linted.stderr
         assert linted.returncode == 0 and not told.strip(), f"promtool on {address}: {told}"
         families = list(parser.text_string_to_metric_families(open_metrics))
         names = {family.name for family in families}
         types = re.findall(r"^# TYPE (\S+) (\S+)$", classic, re.M)
         short = {
-            re.sub("_total$", "", name) if kind == "counter" else re.sub("_info$", "", name)
-            for name, kind in types
+            re.sub("_total$", "", name) if kind == "counter" else re.sub("_info$", "", name) for name, kind in types
         }
         assert names == short, f"{address}: the formats differ in {names ^ short}"
         assert all(family.documentation for family in families), "a metric family has no help text"

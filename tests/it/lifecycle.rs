@@ -179,20 +179,21 @@ fn one_ctrl_c_stops_everybody_gracefully() {
     up.signal(Signal::SIGINT);
     assert_eq!(up.child.wait().unwrap().code(), Some(0));
     assert!(pids(&status).iter().all(|pid| !runs(*pid)));
-    let talk: Vec<String> = up.stderr.by_ref().map(Result::unwrap).collect();
+    let printed: Vec<String> = up.stderr.by_ref().map(Result::unwrap).collect();
     assert!(
-        talk.iter()
+        printed
+            .iter()
             .any(|line| line.contains("still running: node-1")),
-        "{talk:?}"
+        "{printed:?}"
     );
-    let graceful = talk
+    let graceful = printed
         .iter()
         .filter(|line| line.contains("exit code 0"))
         .count();
-    assert_eq!(graceful, 3, "{talk:?}");
+    assert_eq!(graceful, 3, "{printed:?}");
     assert!(
-        talk.iter().all(|line| !line.contains('\u{1b}')),
-        "no control codes: {talk:?}"
+        printed.iter().all(|line| !line.contains('\u{1b}')),
+        "no control codes: {printed:?}"
     );
 }
 
@@ -244,12 +245,9 @@ fn a_start_that_cannot_succeed_names_its_cause_and_leaves_nobody() {
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::write(&data, "not a directory").unwrap();
     let failed = user.run(&["up"]);
-    let talk = describe_output(&failed);
-    assert!(
-        matches!(failed.status.code(), Some(4 | 5)),
-        "{describe_output}"
-    );
-    assert!(talk.contains("node-2"), "{describe_output}");
+    let printed = describe_output(&failed);
+    assert!(matches!(failed.status.code(), Some(4 | 5)), "{printed}");
+    assert!(printed.contains("node-2"), "{printed}");
     assert!(nodes_under(&user.cluster()).is_empty());
 }
 

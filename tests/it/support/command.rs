@@ -1,11 +1,9 @@
 //! Runs a command with `--json` and a timeout, for async tests.
 
-use std::path::Path;
 use std::time::Duration;
 
 use assert_cmd::Command;
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::support::user::User;
 

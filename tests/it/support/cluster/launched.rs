@@ -8,8 +8,8 @@ use chronik_dev::supervisor::ClusterStatus;
 
 use super::{Data, NODES};
 use crate::support::command::CommandResult;
+use crate::support::output::print_line;
 use crate::support::user::User;
-use crate::tell::tell;
 
 /// Number of port bases to try before the test fails.
 const TRIES: usize = 20;

@@ -12,7 +12,6 @@ use tokio::time::timeout;
 use super::edge::{Relay, RelayControl};
 use super::*;
 use crate::supervisor::api::LinkEffect::{Delay, Drop, Pass, Reset};
-use crate::supervisor::api::MAX_DELAY;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -301,7 +300,7 @@ async fn a_delay_delays_and_keeps_order() {
 async fn the_end_of_a_delay_delivers_at_once() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
-    stage.control.set(Delay(MAX_DELAY), Pass);
+    stage.control.set(Delay(Duration::from_mins(10)), Pass);
     write_text(&mut client, "slow ").await;
     is_silent(&mut server).await;
     stage.control.set(Pass, Pass);

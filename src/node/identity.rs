@@ -48,6 +48,7 @@ struct IndexFile {
 }
 
 impl StoredIndex {
+    /// Reads the stored index, or 0 if there is no file. Fails if a file is unreadable or no copy is intact.
     pub fn read(dir: &Path, name: &'static str) -> Result<Self, FatalError> {
         let stored: Option<IndexFile> = read_sealed(dir, name)?;
         Ok(Self {
@@ -61,7 +62,7 @@ impl StoredIndex {
         self.index.load(Ordering::Acquire)
     }
 
-    /// Durable on return.
+    /// Stores the index durably. Fails if its files cannot be written or synced.
     pub async fn set(&self, index: u64) -> std::io::Result<()> {
         let (dir, name) = (self.dir.clone(), self.name);
         tokio::task::spawn_blocking(move || write_sealed(&dir, name, &IndexFile { index }))
@@ -77,8 +78,9 @@ pub struct DataDirLock {
     _lock: Flock<File>,
 }
 
-/// Locks the data directory, and checks that it belongs to this node of this cluster. Stores the
-/// ids of the node and the cluster in a new directory.
+/// Locks the data directory, and checks that it belongs to this node of this cluster. Stores the ids
+/// of the node and the cluster in a new directory. Fails if the directory is in use, belongs to
+/// another node or cluster, or cannot be read or written.
 pub async fn lock_data_dir(spec: &NodeSpec) -> Result<DataDirLock, FatalError> {
     let dir = &spec.data_dir;
     let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
@@ -220,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_is_one_process_s_at_a_time() {
+    async fn only_one_process_can_lock_a_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         let spec = spec(dir.path(), 1, ClusterId::random());
         let hold = lock_data_dir(&spec).await.unwrap();
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_waits_for_the_exit_of_the_one_before_it() {
+    async fn a_node_waits_for_the_previous_process_to_release_the_lock() {
         let dir = tempfile::tempdir().unwrap();
         let spec = spec(dir.path(), 1, ClusterId::random());
         let before = lock_data_dir(&spec).await.unwrap();
@@ -241,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_cluster_s_directory_is_refused_with_both_ids() {
+    async fn a_directory_of_another_cluster_is_rejected_with_both_ids() {
         let dir = tempfile::tempdir().unwrap();
         let (one, other) = (ClusterId::random(), ClusterId::random());
         drop(lock_data_dir(&spec(dir.path(), 1, one)).await.unwrap());
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_identity_is_not_guessed() {
+    async fn a_damaged_identity_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let spec = spec(dir.path(), 1, ClusterId::random());
         drop(lock_data_dir(&spec).await.unwrap());

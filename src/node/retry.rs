@@ -28,7 +28,7 @@ struct FailingWork {
 pub struct Retry(Option<u64>);
 
 impl Retry {
-    /// `what` completes "tries to ... of orders/0".
+    /// Records a failed attempt. `what` is a verb phrase for the status message, such as "compact the log".
     pub fn record_failure(&mut self, what: &'static str, group: GroupId, why: impl Display) {
         let id = *self
             .0
@@ -56,6 +56,7 @@ impl Retry {
         }
     }
 
+    /// Removes this operation from the list of failing ones.
     pub fn end(&mut self) {
         if let Some(id) = self.0.take() {
             failing().remove(&id);
@@ -73,7 +74,7 @@ fn failing() -> MutexGuard<'static, BTreeMap<u64, FailingWork>> {
     FAILING.lock().expect("no holder panics")
 }
 
-/// The work that has failed for longer than usual.
+/// The retried operations that have been failing long enough to be shown to the user.
 pub fn lasting(node: NodeId, name_of: impl Fn(GroupId) -> String) -> Vec<LastingRetry> {
     let failing = failing();
     let lasting = failing

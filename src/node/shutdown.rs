@@ -30,7 +30,8 @@ pub enum ShutdownRequest {
     Immediate,
 }
 
-/// Waits for SIGTERM, SIGINT or, if the node has a parent, the end of stdin.
+/// Waits for SIGTERM, SIGINT or, if the node has a parent, the end of stdin. Fails if a signal
+/// handler cannot be installed.
 pub async fn wait_for_shutdown(has_parent: HasParent) -> std::io::Result<ShutdownRequest> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -63,6 +63,8 @@ struct Node {
 /// 3. Accept Kafka clients once the node is ready: metadata up to date, partitions with leaders.
 /// 4. On a stop request: transfer leaderships (SIGTERM or SIGINT only), close the Kafka port, stop
 ///    the Raft groups, sync the storage.
+///
+/// Fails if the node cannot start, the broker stops unexpectedly, or the disk fails.
 pub async fn run_node(spec: NodeSpec) -> Result<(), FatalError> {
     let has_parent = if spec.parent_pid.is_some() {
         HasParent::Yes

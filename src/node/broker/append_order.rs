@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_turn_begins_when_the_previous_one_ends() {
+    fn a_request_appends_only_after_the_previous_one_has_enqueued() {
         let mut order = AppendOrder::default();
         let (first, mut second) = (order.next_turn(), order.next_turn().boxed());
         assert!((&mut second).now_or_never().is_none());

@@ -53,7 +53,7 @@ impl FrameBuffer {
         self.buffer.is_empty()
     }
 
-    /// The size of the next frame, once its length prefix has arrived.
+    /// The size of the next frame, once its length prefix has arrived. Fails if the size exceeds the limit.
     pub fn frame_size(&self) -> Result<Option<usize>, FrameTooLarge> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX>() else {
             return Ok(None);
@@ -89,8 +89,8 @@ impl FrameBuffer {
         frame
     }
 
-    /// Reads what has arrived; returns 0 at the end of the stream. Cancelling the read loses no
-    /// data.
+    /// Reads what has arrived; returns 0 at the end of the stream. Cancelling the read loses no data.
+    /// Fails if the connection is broken.
     pub async fn fill(&mut self, reader: &mut (impl AsyncRead + Unpin)) -> std::io::Result<usize> {
         self.make_room();
         reader.read_buf(&mut self.buffer).await
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_come_out_as_they_went_in() {
+    async fn frames_are_read_back_unchanged() {
         let large = vec![7; 300_000];
         let input = framed(&[b"one", b"", &large, b"two"]);
         let found = frames(&input, 1 << 20).await.unwrap();
@@ -151,14 +151,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn half_a_frame_is_no_frame() {
+    async fn an_incomplete_frame_is_not_returned() {
         let input = framed(&[b"one", b"two"]);
         let found = frames(&input[..input.len() - 1], 100).await.unwrap();
         assert_eq!(found, [b"one".as_slice()]);
     }
 
     #[tokio::test]
-    async fn a_promise_of_bytes_gets_no_memory() {
+    async fn a_declared_frame_length_allocates_no_memory() {
         let mut buffer = FrameBuffer::new(100 << 20);
         let mut input: &[u8] = &(100u32 << 20).to_be_bytes();
         buffer.fill(&mut input).await.unwrap();
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_are_recognized() {
+    async fn the_frame_size_error_identifies_tls_http_and_negative_lengths() {
         let tls = frames(&[0x16, 0x03, 0x01, 0x02], 65536).await.unwrap_err();
         assert!(tls.to_string().contains("TLS"), "{tls}");
         let http = frames(b"GET / HTTP/1.1\r\n", 65536).await.unwrap_err();

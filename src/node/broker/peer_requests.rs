@@ -10,6 +10,8 @@ use crate::node::link::PeerError;
 use crate::protocol::frame::{decode_request, encode_response};
 
 impl Broker {
+    /// Handles a Kafka request from another broker. Neither frame has a length prefix. Fails if the
+    /// request is malformed or not an inter-broker API, or if the response cannot be encoded.
     pub async fn handle_peer_request(self, frame: Bytes) -> Result<Bytes, PeerError> {
         let request = decode_request(frame).map_err(PeerError::malformed)?;
         let version = request.head.api_version;

@@ -57,7 +57,8 @@ impl ResponseQueue {
         responses.filter_map(|response| response.memory.as_ref())
     }
 
-    /// Writes some of the responses. Cancelling the write neither loses nor repeats data.
+    /// Writes some of the responses. Cancelling the write neither loses nor repeats data. Fails if
+    /// the connection is broken.
     pub async fn write_to(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let used = self.responses.len().min(SLICES);
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_leave_in_order() {
+    async fn responses_are_written_in_order() {
         let mut queue = ResponseQueue::default();
         let mut expected = Vec::new();
         for number in 0..100u8 {

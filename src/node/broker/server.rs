@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_reason_is_logged_once_in_a_while() {
+    fn repeated_log_messages_are_rate_limited() {
         let (mut log, now) = (ConnectionLog::default(), Instant::now());
         assert!(log.is_due("a", now) && log.is_due("b", now));
         assert!(!log.is_due("a", now + LOG_PAUSE / 2));

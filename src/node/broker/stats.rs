@@ -36,6 +36,7 @@ pub struct ApiStats {
 }
 
 impl ApiStats {
+    /// Counts one request and its latency.
     pub fn record(&self, took: Duration) {
         let bucket = BrokerStats::LATENCY_BOUNDS.partition_point(|bound| *bound < took);
         self.requests.add(1);

@@ -27,7 +27,8 @@ pub struct NewPartitions {
 }
 
 impl Cluster {
-    /// Changes a topic's configs. Returns when every live node uses the new ones.
+    /// Changes a topic's configs. Returns when every live node uses the new ones. Fails if the topic
+    /// was deleted or the metadata leader does not respond in time.
     pub async fn alter_configs(
         &self,
         topic: TopicId,
@@ -52,6 +53,7 @@ impl Cluster {
     }
 
     /// Changes the configs of a broker, or of all brokers. Other nodes may apply the change later.
+    /// Fails if no metadata leader responds in time.
     pub async fn alter_broker_configs(
         &self,
         broker: NodeId,
@@ -63,8 +65,8 @@ impl Cluster {
         altered.map(drop).map_err(no_answer)
     }
 
-    /// Adds partitions to topics. Returns when every new partition has a leader that every live
-    /// node knows, or after `timeout`.
+    /// Adds partitions to topics. Returns when every new partition has a leader that every live node knows,
+    /// or after `timeout`. A topic fails if its partitions cannot be added or have no leaders by then.
     pub async fn create_partitions(
         &self,
         topics: Vec<NewPartitions>,

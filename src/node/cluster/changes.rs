@@ -74,6 +74,7 @@ impl Cluster {
         Ok(Arc::new(topic))
     }
 
+    /// Returns one result per topic. A topic fails if it is unknown or not deleted within `timeout`.
     pub async fn delete_topics(
         &self,
         topics: Vec<TopicId>,
@@ -106,7 +107,8 @@ impl Cluster {
         Err(ApiError::new(ResponseError::RequestTimedOut, message))
     }
 
-    /// Returns a producer id that this cluster has never assigned before.
+    /// Returns a producer id that this cluster has never assigned before. Fails with
+    /// `CoordinatorNotAvailable` if a new block of ids cannot be committed.
     pub async fn allocate_producer_id(&self) -> Result<i64, ResponseError> {
         let ids = || self.producer_ids.lock().expect("no holder panics");
         // A new producer must be younger than every topic: see `TopicImage::next_producer_id`.
@@ -132,12 +134,13 @@ impl Cluster {
 
     /// Waits until this node has applied all metadata changes that were committed before the call
     /// (ReadIndex). Request handlers call it so that their responses include changes made through
-    /// other nodes.
+    /// other nodes. Fails if no metadata leader responds in time.
     pub async fn read_barrier(&self) -> Result<(), ResponseError> {
         let index = self.metadata_read_index().await?;
         self.wait_until_applied(index).await
     }
 
+    /// Fails with `RequestTimedOut` if this node does not apply the metadata log up to `index` in time.
     pub(super) async fn wait_until_applied(&self, index: u64) -> Result<(), ResponseError> {
         let mut images = self.watch_image();
         let applied = images.wait_for(|image| image.applied >= index);
@@ -147,7 +150,8 @@ impl Cluster {
         }
     }
 
-    /// The metadata leader's commit index, confirmed by a majority.
+    /// The metadata leader's commit index, confirmed by a majority. Fails if no leader is known or it
+    /// cannot confirm its leadership in time.
     pub async fn metadata_read_index(&self) -> Result<u64, ResponseError> {
         let leader = self.controller().ok_or(ResponseError::RequestTimedOut)?;
         if leader == self.spec.node {
@@ -161,6 +165,7 @@ impl Cluster {
         self.ask_read_index(leader, &ReadIndex).await
     }
 
+    /// Requests a read index from a peer. Any failure of the call becomes `RequestTimedOut`.
     pub(super) async fn ask_read_index(
         &self,
         node: NodeId,
@@ -220,7 +225,8 @@ impl Cluster {
         }
     }
 
-    /// Proposes an encoded command on this node, which must lead the metadata group.
+    /// Proposes an encoded command on this node, which must lead the metadata group. Fails with
+    /// `NotStored` if it does not lead, and with `Unknown` if the entry may still be committed.
     pub async fn propose_here(&self, payload: Bytes) -> Result<MetadataOutcome, ProposeFailure> {
         let group = self.groups.get(GroupId::METADATA);
         let group = group.ok_or(ProposeFailure::NotStored)?;
@@ -255,7 +261,7 @@ impl Cluster {
         })
     }
 
-    /// Completes new partitions, given the replicas of each.
+    /// Builds the metadata of new partitions from their replica lists. Fails if a list is empty.
     pub fn partition_images(
         &self,
         replicas: Vec<Vec<NodeId>>,
@@ -280,7 +286,8 @@ impl Cluster {
         replicas.into_iter().map(image).collect()
     }
 
-    /// Chooses the replicas of new partitions.
+    /// Chooses the replicas of new partitions. `None` selects the default. Fails if the replication
+    /// factor is 0 or exceeds the number of nodes.
     pub fn place(
         &self,
         partitions: Option<u32>,
@@ -335,6 +342,7 @@ impl ApiError {
     }
 }
 
+/// The error for a proposal to which the metadata leader did not respond in time.
 pub fn no_answer(code: ResponseError) -> ApiError {
     let message = "the metadata leader did not answer in time; try again";
     ApiError::new(code, message)

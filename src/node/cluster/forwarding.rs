@@ -35,7 +35,8 @@ impl Cluster {
             .await
     }
 
-    /// Passes on a request of [`Self::call_broker`].
+    /// Passes on a request of [`Self::call_broker`]. `None` if the payload is truncated or the call
+    /// to the target node fails.
     pub(super) async fn forward_to_broker(&self, mut payload: Bytes) -> Option<Bytes> {
         let node = NodeId(payload.try_get_u64().ok()?);
         let response = self.send_frame(node, PeerMethod::Broker, payload, FORWARD_TIMEOUT);

@@ -27,7 +27,7 @@ const HAND_OVER_AFTER_TICKS: u32 = 2;
 /// A node whose tick is this late was paused, so it cannot tell for how long it has had no contact.
 const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 
-/// Checks the contact every second, until the node shuts down.
+/// Checks every second that this node is in contact with the metadata leader, until it shuts down.
 pub async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
 }
@@ -162,7 +162,8 @@ impl Cluster {
         self.while_reaching(peer, barrier).await.is_some()
     }
 
-    /// The read index for a peer that does not reach the metadata leader.
+    /// The read index for a peer that does not reach the metadata leader. `None` if this node cannot
+    /// get one either.
     pub(super) async fn forward_read_index(&self) -> Option<u64> {
         self.while_reaching(self.controller()?, self.metadata_read_index())
             .await

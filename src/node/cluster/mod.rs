@@ -285,6 +285,7 @@ impl Cluster {
             .ok_or(ResponseError::NotLeaderOrFollower)
     }
 
+    /// The partition replicas that run on this node.
     pub fn hosted(&self) -> Vec<Arc<Partition>> {
         let partitions = self.partitions.read().expect("no holder panics");
         partitions.values().cloned().collect()

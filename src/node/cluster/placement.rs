@@ -83,14 +83,14 @@ mod tests {
     }
 
     #[test]
-    fn the_dead_are_left_out_where_there_are_enough_others() {
+    fn down_nodes_get_no_replicas_if_enough_nodes_are_up() {
         let mut three = placer(&[1, 2, 3], &[3, 1]);
         assert_eq!(placed(&mut three, 2, 1), [ids(&[1]), ids(&[3])]);
         assert_eq!(placed(&mut three, 2, 2), [ids(&[1, 3]), ids(&[3, 1])]);
     }
 
     #[test]
-    fn the_dead_come_last_where_they_are_needed() {
+    fn down_nodes_are_placed_last_if_they_are_needed() {
         let mut three = placer(&[1, 2, 3], &[1, 3]);
         assert_eq!(placed(&mut three, 2, 3), [ids(&[1, 3, 2]), ids(&[3, 1, 2])]);
         let mut nobody = placer(&[1, 2], &[]);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_the_fewest_comes_first() {
+    fn the_node_with_the_fewest_leaderships_gets_the_first_replica() {
         let mut three = placer(&[1, 2, 3], &[1, 2, 3]);
         three.led = BTreeMap::from([(NodeId(1), 2), (NodeId(2), 1)]);
         let firsts: Vec<NodeId> = (0..4).map(|_| three.next(1)[0]).collect();

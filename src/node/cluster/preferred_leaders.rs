@@ -120,8 +120,8 @@ impl PartitionReturner {
 }
 
 impl Cluster {
-    /// Asks the leader of a partition to hand over to the preferred leader, and waits until this
-    /// node knows that the preferred leader leads.
+    /// Asks the leader of a partition to hand over to the preferred leader, and waits until this node knows
+    /// that the preferred leader leads. Fails if the handover is rejected or takes longer than `timeout`.
     pub async fn elect_preferred_leader(
         &self,
         group: GroupId,

@@ -34,8 +34,8 @@ pub struct VoterState {
 }
 
 impl Cluster {
-    /// Asks the metadata leader, which may be this node. Only the leader knows the logs of the
-    /// others.
+    /// Gets the quorum state from the metadata leader, because only it knows the logs of the other
+    /// voters. Fails with `NotLeaderOrFollower` if no leader is known or it does not respond.
     pub async fn quorum(&self) -> Result<QuorumState, ResponseError> {
         let no_leader = ResponseError::NotLeaderOrFollower;
         let leader = self.controller().ok_or(no_leader)?;

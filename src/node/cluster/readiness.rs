@@ -33,6 +33,7 @@ pub enum Readiness {
 }
 
 impl Readiness {
+    /// Why the node is not ready; `None` if it is ready.
     pub fn reason(&self) -> Option<&str> {
         match self {
             Self::Ready => None,

@@ -222,7 +222,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a Raft group on its log. The caller adds it to the node's groups.
+    /// Starts a Raft group on its log. The caller adds it to the node's groups. Fails if the newest
+    /// snapshot cannot be restored or openraft does not start.
     pub async fn start_group(
         &self,
         id: GroupId,

@@ -25,7 +25,7 @@ pub struct TopicUpdate {
 }
 
 impl Cluster {
-    /// Waits until every live node knows the update.
+    /// Waits until every live node knows the update. Fails with `RequestTimedOut` at `deadline`.
     pub async fn await_update(
         &self,
         update: &TopicUpdate,

@@ -12,6 +12,7 @@ pub const BATCHED: i16 = 4;
 /// Every node of a cluster listens on this address.
 const HOST: &str = "127.0.0.1";
 
+/// The FindCoordinator entry that points to `node`.
 pub fn coordinator(node: NodeId, port: u16) -> Coordinator {
     Coordinator::default()
         .with_node_id(BrokerId(node.broker_id()))
@@ -20,6 +21,7 @@ pub fn coordinator(node: NodeId, port: u16) -> Coordinator {
         .with_error_message(None)
 }
 
+/// The FindCoordinator entry for a key without a coordinator.
 pub fn missing(code: ResponseError, message: impl Into<String>) -> Coordinator {
     Coordinator::default()
         .with_node_id(BrokerId(-1))
@@ -28,7 +30,8 @@ pub fn missing(code: ResponseError, message: impl Into<String>) -> Coordinator {
         .with_error_message(Some(StrBytes::from_string(message.into())))
 }
 
-/// `coordinators` has one entry per key: exactly one before version [`BATCHED`].
+/// Builds a FindCoordinator response. `coordinators` has one entry per key: exactly one before
+/// version [`BATCHED`].
 pub fn response(
     version: i16,
     keys: Vec<StrBytes>,

@@ -91,6 +91,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
     }
 
     /// The partition of the internal topic that stores a key. Creates the topic if it is missing.
+    /// Fails with `CoordinatorNotAvailable` if it cannot be created.
     pub async fn partition_for(&self, key: &str) -> Result<(String, i32), ResponseError> {
         let topic = self.topic.get_or_create(&self.cluster).await;
         let topic = topic.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
@@ -98,7 +99,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
         Ok((topic.name.clone(), partition.cast_signed()))
     }
 
-    /// The node that coordinates a key, as far as this node knows.
+    /// The node that coordinates a key, as far as this node knows. Fails with
+    /// `CoordinatorNotAvailable` if the internal topic is missing or the partition has no leader.
     pub fn leader_of(&self, key: &str) -> Result<NodeId, ResponseError> {
         let image = self.cluster.image();
         let topic = image.topic(self.topic.name);
@@ -114,7 +116,10 @@ impl<M: StateMachine> HostedCoordinators<M> {
     /// The coordinators that were started.
     pub fn running(&self) -> Vec<LocalCoordinator<M>> {
         let shards = self.shards();
-        shards.values().map(|it| Arc::clone(&it.shard)).collect()
+        shards
+            .values()
+            .map(|hosted| Arc::clone(&hosted.shard))
+            .collect()
     }
 
     /// All coordinators on this node. Starts those of new partitions, and stops those of partitions
@@ -155,7 +160,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
             leaders.borrow_and_update();
             let found = keys.iter().map(|key| self.leader(&topic, key));
             let found: Vec<_> = found.collect();
-            if found.iter().all(|it| it.error_code == 0) {
+            if found.iter().all(|coordinator| coordinator.error_code == 0) {
                 return found;
             }
             tokio::select! {

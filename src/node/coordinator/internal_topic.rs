@@ -39,7 +39,8 @@ impl InternalTopic {
         }
     }
 
-    /// Returns the topic. Creates it if it does not exist.
+    /// Returns the topic. Creates it if it does not exist. Fails if this node reaches no majority or
+    /// the creation is rejected or times out.
     pub async fn get_or_create(&self, cluster: &Cluster) -> Created {
         if let Some(topic) = cluster.image().topic(self.name) {
             return Ok(Arc::clone(topic));
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_are_those_of_java() {
+    fn key_hashes_match_javas_hash_code() {
         assert_eq!(java_hash(""), 0);
         assert_eq!(java_hash("a"), 97);
         assert_eq!(java_hash("hello"), 99_162_322);

@@ -12,6 +12,7 @@ pub struct Timers {
 }
 
 impl Timers {
+    /// The earliest deadline; `None` if no timer is set.
     pub fn next(&self) -> Option<Instant> {
         self.queue.first().map(|(at, _)| *at)
     }

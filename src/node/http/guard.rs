@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_is_let_in() {
+    fn local_requests_are_allowed() {
         for host in [
             "localhost",
             "localhost:9094",
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn rebinding_and_foreign_pages_are_not() {
+    fn dns_rebinding_and_foreign_origins_are_rejected() {
         for host in [
             "evil.example",
             "localhost.evil.example",

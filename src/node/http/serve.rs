@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn idle_connections_make_room_and_busy_ones_do_not() {
+    async fn the_connection_limit_evicts_idle_connections_but_not_busy_ones() {
         let mut served = served(2).await;
         let mut idle = ask(served.addr, "/").await;
         read_to(&mut idle, "soon").await;
@@ -212,7 +212,7 @@ mod tests {
     /// Accepting on a socket that does not listen always fails, like accepting without free file
     /// descriptors.
     #[tokio::test]
-    async fn a_listener_that_fails_is_asked_with_pauses() {
+    async fn a_failing_accept_is_retried_with_pauses() {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
         let socket = socket.unwrap();
         let any = SocketAddr::from(([127, 0, 0, 1], 0));

@@ -18,7 +18,9 @@ impl StatusSources {
         let spec = cluster.spec();
         let readiness = self.ready.borrow().clone();
         let hosted = cluster.hosted();
-        let partitions = hosted.iter().map(|it| partition_status(cluster, it));
+        let partitions = hosted
+            .iter()
+            .map(|replica| partition_status(cluster, replica));
         let mut partitions: Vec<PartitionStatus> = partitions.collect();
         partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         NodeStatus {

@@ -84,6 +84,7 @@ pub struct GossipReceiver {
 }
 
 impl GossipReceiver {
+    /// Decodes and handles a gossip message from a peer.
     pub fn receive(&self, from: NodeId, payload: &[u8]) {
         match rmp_serde::from_slice(payload) {
             Ok(GossipMessage::Leaders(leaders)) => self.on_leaders(from, leaders),
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_survive_the_wire() {
+    fn gossip_messages_round_trip() {
         let end = LogPosition { term: 2, index: 7 };
         for message in [
             GossipMessage::Leaders(vec![info(5, Some(NodeId(1))), info(6, None)]),

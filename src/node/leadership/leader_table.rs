@@ -79,6 +79,7 @@ impl LeaderTable {
         });
     }
 
+    /// The latest leader announcement for a group; `None` before the first.
     pub fn get(&self, group: GroupId) -> Option<LeaderInfo> {
         self.0.borrow().get(&group).cloned()
     }
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lower_term_is_never_believed_again() {
+    fn an_announcement_with_a_lower_term_is_ignored() {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(2, 4));
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stepped_down_does_not_come_back_in_its_term() {
+    fn a_leader_that_stepped_down_is_not_restored_in_the_same_term() {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(0, 5));
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_leadership_is_repeated_until_another_node_leads() {
+    fn a_step_down_is_announced_until_another_node_leads() {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(0, 5));
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn only_news_wakes_the_watchers() {
+    fn only_changes_wake_the_watchers() {
         let leaders = LeaderTable::default();
         let mut changes = leaders.watch();
         leaders.record(info(1, 5));
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_leader_leads_no_more() {
+    fn a_restart_invalidates_a_leaders_announcement() {
         let me = (NodeId(2), BootId(1));
         let mut peers = PeerTable::default();
         let peer = PeerState {

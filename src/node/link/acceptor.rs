@@ -28,6 +28,7 @@ use super::state::{SharedLinks, TaskSpawner};
 use super::{Channel, PeerHandler, frame, pings, tuning};
 use crate::ports;
 
+/// Accepts and serves connections from peers until the task is canceled.
 pub async fn accept(state: Arc<SharedLinks>, handler: Arc<dyn PeerHandler>, listener: TcpListener) {
     let unauthenticated = Arc::new(Semaphore::new(tuning::MAX_UNAUTHENTICATED));
     loop {

@@ -64,7 +64,7 @@ impl From<std::io::Error> for PeerError {
 }
 
 impl Links {
-    /// Sends a request on the control channel. The error says whether the peer may have handled it.
+    /// Sends a request on the control channel. Fails as [`Self::call`] does, or if the response is malformed.
     pub async fn ask<C: PeerCall>(
         &self,
         to: NodeId,

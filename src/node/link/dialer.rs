@@ -51,6 +51,7 @@ struct EstablishedStream {
     _close_on_drop: DropGuard,
 }
 
+/// Keeps the control stream to a peer open, and reconnects with backoff.
 pub async fn maintain_control_stream(state: Arc<SharedLinks>, peer: NodeId) {
     let link = &state.links[&peer];
     let mut backoff = Backoff::default();
@@ -296,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_their_bound_and_start_again() {
+    fn the_dial_backoff_grows_to_its_limit_and_resets() {
         let mut pause = Backoff::default();
         assert!(pause.next() <= tuning::FIRST_PAUSE);
         for _ in 0..20 {

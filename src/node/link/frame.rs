@@ -19,7 +19,7 @@ pub const BATCH_BYTES: usize = 1 << 20;
 /// The approximate size of a frame without its payload: tags, ids and its entry in a queue.
 const FRAME_OVERHEAD: usize = 64;
 
-/// The method and the Raft group of a request or a one-way message.
+/// The method and the Raft group of a request or a one-way message. Fails if the method is unknown.
 pub fn target(frame: &Frame) -> Result<(PeerMethod, GroupId), &'static str> {
     let method = PeerMethod::try_from(frame.method).map_err(|_| "unknown method")?;
     let group = GroupId {

@@ -119,7 +119,8 @@ impl LocalIdentity {
         metadata.insert_bin(METADATA_KEY, value);
     }
 
-    /// Checks the encoded HELLO of a node that has connected to this node.
+    /// Checks the encoded HELLO of a node that has connected to this node. Fails if it is malformed,
+    /// has the wrong cluster id or secret, or is addressed to another node.
     pub fn check_request(&self, hello: &[u8]) -> Result<PeerHello, HelloError> {
         let (hello, wanted) = self.check(hello)?;
         if wanted != self.node {
@@ -132,7 +133,8 @@ impl LocalIdentity {
         Ok(hello)
     }
 
-    /// Checks the HELLO in the response of the node `dialed`.
+    /// Checks the HELLO in the response of the node `dialed`. Fails if it is missing or malformed,
+    /// has the wrong cluster id or secret, or comes from another node.
     pub fn check_response(
         &self,
         dialed: NodeId,
@@ -180,7 +182,8 @@ impl LocalIdentity {
     }
 }
 
-/// Returns the encoded HELLO in the gRPC metadata of a request or response.
+/// Returns the encoded HELLO in the gRPC metadata of a request or response. Fails if it is missing or
+/// not base64.
 pub fn from_metadata(metadata: &MetadataMap) -> Result<Bytes, HelloError> {
     let hello = metadata.get_bin(METADATA_KEY);
     let hello = hello.ok_or(HelloError::Malformed("it is missing"))?;
@@ -248,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_another_node_names_both() {
+    fn a_response_from_the_wrong_node_is_an_error_with_both_ids() {
         let two = identity(2, 5, "s");
         let checked = two.check_response(NodeId(3), &metadata(&identity(1, 5, "s"), 2));
         let words = "node id mismatch: node-2 connected to node-1 instead of node-3";
@@ -256,14 +259,14 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_is_not_in_what_is_printed() {
+    fn the_secret_is_never_printed() {
         let metadata = metadata(&identity(1, 5, "hush"), 2);
         assert!(metadata.get_bin(METADATA_KEY).unwrap().is_sensitive());
         assert!(!format!("{metadata:?}").contains("hush"));
     }
 
     #[test]
-    fn no_hello_is_malformed() {
+    fn a_missing_hello_is_malformed() {
         let checked = from_metadata(&MetadataMap::new());
         assert_eq!(checked, Err(HelloError::Malformed("it is missing")));
     }

@@ -100,6 +100,8 @@ impl Links {
         clippy::unused_async,
         reason = "it needs a runtime to run in, and says so"
     )]
+    /// Listens on the Raft port and starts connecting to all peers. Fails if the port cannot be bound
+    /// or the ping thread cannot start.
     pub async fn start(
         spec: &NodeSpec,
         boot: BootId,
@@ -130,6 +132,8 @@ impl Links {
         })
     }
 
+    /// Sends a request to a peer and waits for the response. Fails if there is no connection, it
+    /// breaks, the peer returns an error, or `timeout` passes.
     pub async fn call(
         &self,
         to: NodeId,

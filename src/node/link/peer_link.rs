@@ -50,10 +50,12 @@ impl PeerLink {
         }
     }
 
+    /// Allocates the number of the next connection attempt, starting at 1.
     pub fn next_attempt(&self) -> u64 {
         self.attempts.fetch_add(1, Ordering::Relaxed) + 1
     }
 
+    /// The outgoing control stream; `None` while it is not connected.
     pub fn control(&self) -> Option<Arc<RpcStream>> {
         lock(&self.control).clone()
     }
@@ -89,6 +91,7 @@ impl PeerLink {
         }
     }
 
+    /// Records a failed attempt to open the bulk stream, and wakes the calls that wait for it.
     pub fn bulk_failed(&self) {
         self.bulk.send_modify(|bulk| bulk.failures += 1);
     }

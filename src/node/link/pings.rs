@@ -33,7 +33,8 @@ use super::state::SharedLinks;
 use super::{Channel, tuning};
 use crate::model::{BootId, NodeId};
 
-/// Starts the thread of the ping connections. It ends when `cancel` is cancelled.
+/// Starts the thread of the ping connections. It ends when `cancel` is cancelled. Fails if the thread
+/// or its runtime cannot be created.
 pub fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
@@ -43,7 +44,8 @@ pub fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {
     Ok(handle)
 }
 
-/// Whether the other side of a new connection opened it for pings. The first byte stays unread.
+/// Whether the other side of a new connection opened it for pings. The first byte stays unread. Fails
+/// if the connection ends or times out before that byte.
 pub async fn is_ping_connection(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     match timeout(tuning::HELLO_DEADLINE, stream.peek(&mut first)).await?? {

@@ -54,7 +54,8 @@ impl RpcStream {
         }
     }
 
-    /// Sends a request and waits for its response, or for the end of the stream.
+    /// Sends a request and waits for its response, or for the end of the stream. Fails if the request
+    /// cannot be queued, the stream closes, or the peer returns an error.
     pub async fn call(&self, method: PeerMethod, group: GroupId, payload: Bytes) -> Response {
         let (sender, response) = oneshot::channel();
         let call = self.begin(sender)?;
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_find_their_calls_in_any_order() {
+    fn responses_are_matched_to_calls_in_any_order() {
         let (stream, mut sent) = stream();
         let mut first = Box::pin(request(&stream));
         let mut second = Box::pin(request(&stream));
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_is_given_up_is_forgotten() {
+    fn a_canceled_call_is_removed_from_the_pending_calls() {
         let (stream, _sent) = stream();
         let mut call = Box::pin(request(&stream));
         assert!(call.as_mut().now_or_never().is_none());
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_breaks_what_waits_and_refuses_what_comes() {
+    fn closing_fails_pending_calls_and_rejects_new_ones() {
         let (stream, _sent) = stream();
         let mut call = Box::pin(request(&stream));
         assert!(call.as_mut().now_or_never().is_none());
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_that_no_peer_would_decode_is_refused_here() {
+    fn an_oversized_payload_is_rejected_by_the_sender() {
         let (stream, _sent) = stream();
         let payload = Bytes::from(vec![0; frame::MAX_PAYLOAD_BYTES + 1]);
         let response = stream.call(PeerMethod::Snapshot, GroupId::METADATA, payload);
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_but_answers_is_an_error() {
+    fn a_non_response_frame_on_a_response_stream_is_an_error() {
         let (stream, _sent) = stream();
         let request = frame::message(
             Kind::Request,

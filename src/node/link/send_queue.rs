@@ -50,6 +50,7 @@ impl SendQueue {
         (sender, FrameBatchStream { queue })
     }
 
+    /// Fails if the queue is closed or full. An empty queue accepts a frame of any size.
     pub fn push(&self, frame: Frame) -> Result<(), SendError> {
         let weight = frame::weight(&frame);
         let mut queue = lock(&self.queue);
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_one_batch() {
+    fn queued_frames_are_sent_as_one_batch() {
         let (sender, mut batches) = SendQueue::new();
         for size in 1..=3 {
             sender.push(frame(size)).unwrap();

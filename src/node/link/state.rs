@@ -97,7 +97,8 @@ where
 }
 
 impl SharedLinks {
-    /// Starts the thread of the ping connections. Must be called within a tokio runtime.
+    /// Starts the thread of the ping connections. Must be called within a tokio runtime. Fails if the
+    /// thread or its runtime cannot be created.
     pub fn start(spec: &NodeSpec, boot: BootId) -> io::Result<Self> {
         let tasks = TaskSpawner::new();
         let ping_tasks = tasks.on(pings::start_thread(tasks.cancel.clone())?);

@@ -95,7 +95,11 @@ mod tests {
 
     fn incremental(operations: Vec<(&str, ConfigOperation)>) -> ConfigChange {
         let operations = operations.into_iter();
-        ConfigChange::Incremental(operations.map(|(name, it)| (name.to_owned(), it)).collect())
+        ConfigChange::Incremental(
+            operations
+                .map(|(name, operation)| (name.to_owned(), operation))
+                .collect(),
+        )
     }
 
     fn policy(words: &str) -> ListChange {
@@ -122,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_start_with_the_default_and_have_no_word_twice() {
+    fn list_configs_start_from_the_default_and_have_no_duplicates() {
         let mut topic = BTreeMap::new();
         let mut policy_after = |operation| {
             incremental(vec![("cleanup.policy", operation)]).apply(&mut topic);

@@ -51,6 +51,7 @@ pub struct RecordLoss {
 }
 
 impl RecordLoss {
+    /// Whether the partition has never lost records.
     pub fn is_none(&self) -> bool {
         self.count == 0
     }
@@ -77,10 +78,12 @@ impl TopicImage {
     /// The metadata log index at which a partition was created.
     pub fn partition_created_at(&self, partition: u32) -> u64 {
         let added = self.partitions.get(partition as usize);
-        self.created_at.max(added.map_or(0, |it| it.added_at))
+        self.created_at
+            .max(added.map_or(0, |partition| partition.added_at))
     }
 
-    /// A partition of this topic may lack the batches of producers with lower ids.
+    /// The lowest producer id whose batches are all known. A partition of this topic may lack the
+    /// batches of producers with lower ids.
     pub fn first_remembered_producer(&self) -> i64 {
         let losses = self
             .partitions
@@ -89,6 +92,7 @@ impl TopicImage {
         losses.fold(self.next_producer_id, i64::max)
     }
 
+    /// The id of a partition's Raft group.
     pub fn group(&self, partition: u32) -> GroupId {
         GroupId::partition(self.id, partition)
     }
@@ -185,6 +189,7 @@ impl MetadataImage {
         }
     }
 
+    /// The partition's record loss according to metadata; its count is 0 if there was none.
     pub fn loss(&self, id: GroupId) -> RecordLoss {
         self.partition(id)
             .map(|partition| partition.loss)

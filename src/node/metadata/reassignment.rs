@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_order_of_the_replicas_is_no_move() {
+    fn reordering_replicas_starts_no_reassignment() {
         let mut partition = partition(&assignment(&[1, 2, 3], None));
         partition.move_to(&assignment(&[3, 1, 2], None), 7);
         assert!(!partition.reassignment.is_active());

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_is_given_up_blocks_the_next_ones_for_a_while_only() {
+    fn an_abandoned_batch_blocks_later_ones_only_temporarily() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let later = now + RESEND_WINDOW;
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_and_epochs_begin_on_their_own() {
+    fn first_batches_are_tracked_per_producer_and_epoch() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let other = BatchKey {

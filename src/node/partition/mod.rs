@@ -200,10 +200,12 @@ impl Partition {
         self.index
     }
 
+    /// The partition's record loss according to metadata; its count is 0 if there was none.
     pub fn loss(&self) -> RecordLoss {
         self.images.borrow().loss(self.group())
     }
 
+    /// Whether this replica serves clients as leader or as follower, and in which leader epoch.
     pub fn serving(&self) -> ServingRole {
         if let Some(epoch) = *self.leading.borrow() {
             return ServingRole::Leader { epoch };
@@ -329,7 +331,7 @@ impl Partition {
     }
 
     /// As [`Self::read`], but returns only what a consumer with this isolation may read. From the
-    /// last stable offset to the high watermark, that is nothing.
+    /// last stable offset to the high watermark, that is nothing. It fails in the same cases.
     pub async fn read_isolated(
         &self,
         from: i64,
@@ -386,7 +388,7 @@ impl Partition {
     }
 
     /// Finds the first record below an offset whose timestamp is at least `timestamp`. Blocks while
-    /// it reads files.
+    /// it reads files. `None` if there is no such record. Fails if the log cannot be read.
     pub fn find_timestamp(
         &self,
         timestamp: i64,
@@ -412,7 +414,7 @@ impl Partition {
     }
 
     /// Finds the record below an offset with the largest timestamp (KIP-734). Blocks while it reads
-    /// files.
+    /// files. `None` if there is no such record. Fails if the log cannot be read.
     pub fn max_timestamp(&self, below: i64) -> Result<Option<TimestampHit>, ResponseError> {
         let log_start = self.offsets().log_start;
         if log_start >= below {

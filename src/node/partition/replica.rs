@@ -90,10 +90,12 @@ impl Replica {
         }
     }
 
+    /// Watches the leader epoch; `None` while this replica does not lead.
     pub fn watch_leading(&self) -> watch::Receiver<Option<i32>> {
         self.leading.subscribe()
     }
 
+    /// Watches the leader epoch in which this replica accepts appends; `None` while it accepts none.
     pub fn watch_appending(&self) -> watch::Receiver<Option<i32>> {
         self.appending.subscribe()
     }

@@ -177,7 +177,9 @@ impl SingleReplica {
                 continue;
             }
             let found = records(&batch).unwrap().into_iter();
-            values.extend(found.map(|it| String::from_utf8_lossy(&it.value.unwrap()).into_owned()));
+            values.extend(
+                found.map(|record| String::from_utf8_lossy(&record.value.unwrap()).into_owned()),
+            );
         }
         values
     }
@@ -275,7 +277,7 @@ async fn a_leader_shuts_down_while_its_own_entry_cannot_be_committed() {
 }
 
 #[tokio::test]
-async fn a_restart_forgets_no_transaction() {
+async fn transaction_state_survives_a_restart() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     node.write(0, 0).await.unwrap();
@@ -367,7 +369,7 @@ fn append() -> AppendRequest {
 }
 
 #[tokio::test]
-async fn a_batch_that_finds_no_room_in_time_is_a_refusal() {
+async fn a_timeout_on_a_full_append_queue_counts_as_a_rejection() {
     let (queue, _appends) = mpsc::channel(1);
     let last_rejection = LastRejection::default();
     let soon = Instant::now() + Duration::from_millis(10);

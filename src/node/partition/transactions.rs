@@ -25,6 +25,7 @@ pub enum BatchSource {
 }
 
 impl BatchSource {
+    /// The transaction marker; `None` for a producer's batch.
     pub fn marker(self) -> Option<Marker> {
         match self {
             Self::Coordinator(marker) => Some(marker),
@@ -38,7 +39,7 @@ impl BatchSource {
 pub struct AbortedTransactions(SharedProducers);
 
 impl AbortedTransactions {
-    /// Those with records or a marker in `from..end`, by their first offset.
+    /// The aborted transactions with records or a marker in `from..end`, sorted by first offset.
     pub fn between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
         let producers = self.0.read().expect("no holder panics");
         producers.aborted_between(from, end)

@@ -67,6 +67,7 @@ mod enabled {
         QUOTA.get().is_some_and(|quota| quota.exists())
     }
 
+    /// Whether this node runs with `bug`.
     pub fn planted(bug: Bug) -> bool {
         PLANTED.get() == Some(&bug)
     }
@@ -163,6 +164,7 @@ pub fn is_late(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
 
+/// Whether `term` is above 1 and was first passed here for this group less than two seconds ago.
 pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     const LATE: Duration = Duration::from_secs(2);
     static ELECTED: Mutex<BTreeMap<(GroupId, u64), Instant>> = Mutex::new(BTreeMap::new());
@@ -184,7 +186,7 @@ pub fn trusts_old_metadata() -> bool {
     planted(Bug::CoordinatorWithOldMetadata)
 }
 
-/// Bug `fenced-member-accepted`: the result of a heartbeat.
+/// Bug `fenced-member-accepted`: turns a heartbeat's `FencedInstanceId` into success. Keeps other errors.
 pub fn heartbeat_result(result: Result<(), ResponseError>) -> Result<(), ResponseError> {
     match result {
         Err(ResponseError::FencedInstanceId) if planted(Bug::FencedMemberAccepted) => Ok(()),
@@ -347,12 +349,13 @@ pub fn loaded_offset(offset: i64) -> i64 {
 }
 
 /// Bug `open-transaction-forgotten`: the first offset of an open transaction, as it is stored with a
-/// segment.
+/// segment. Always `None` with the bug.
 pub fn stored_transaction(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::OpenTransactionForgotten))
 }
 
-/// Bug `last-stable-offset-ignored`: the smallest first offset of an open transaction.
+/// Bug `last-stable-offset-ignored`: the smallest first offset of an open transaction. Always `None`
+/// with the bug.
 pub fn first_unstable(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::LastStableOffsetIgnored))
 }
@@ -428,7 +431,7 @@ impl OffsetPredictor {
     }
 
     /// Removes the oldest entry, which was committed or has failed, and returns its predicted base
-    /// offset.
+    /// offset. `None` if no prediction is stored.
     pub fn complete(&mut self) -> Option<i64> {
         self.bases.pop_front()
     }

@@ -55,7 +55,9 @@ pub fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
         .value
         .clone()
         .filter(|value| !value.is_empty())?;
-    let starts = batch.windows(value.len()).rposition(|it| it == value)?;
+    let starts = batch
+        .windows(value.len())
+        .rposition(|window| window == value)?;
     let mut wrong = BytesMut::from(&batch[..]);
     wrong[starts + value.len() - 1] ^= 1;
     records::seal(&mut wrong);
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_record_goes_and_its_offset_stays() {
+    fn dropping_the_last_record_keeps_its_offset_in_use() {
         let cut = without_last_record(&batch(&["one", "two", "three"])).unwrap();
         assert_eq!(values(&cut), ["one", "two"]);
         assert_eq!(BatchHeader::parse(&cut).unwrap().last_offset_delta, 2);
@@ -127,13 +129,13 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_has_a_true_checksum() {
+    fn a_corrupted_value_has_a_valid_checksum() {
         let wrong = with_wrong_value(&batch(&["one", "two"])).unwrap();
         assert_eq!(values(&wrong), ["one", "twn"]);
     }
 
     #[test]
-    fn a_misplaced_batch_has_no_sequence() {
+    fn without_producer_clears_the_id_epoch_and_sequence() {
         let free = without_producer(&batch(&["one"]));
         assert_eq!(values(&free), ["one"]);
         let header = BatchHeader::parse(&free).unwrap();
@@ -142,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_is_due_when_it_passes_a_multiple() {
+    fn a_counter_triggers_when_it_passes_a_multiple() {
         let count = TriggerCounter::new();
         let due: Vec<bool> = [60, 39, 1, 250, 49, 1]
             .map(|more| count.crosses(more, 100))

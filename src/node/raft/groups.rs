@@ -23,7 +23,7 @@ impl RaftGroups {
         });
     }
 
-    /// Removes a group, which the caller then shuts down.
+    /// Removes a group, which the caller then shuts down. `None` if it does not run on this node.
     pub fn remove(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
         let mut group = None;
         self.0.send_modify(|groups| group = groups.remove(&id));
@@ -34,9 +34,9 @@ impl RaftGroups {
         self.0.borrow().get(&id).cloned()
     }
 
-    /// Waits for a group that may be about to start. The nodes start the replicas of a new
-    /// partition a few milliseconds apart, and the first vote request must not fail because of this
-    /// difference. With `member`, an earlier or later replica on this node does not count.
+    /// Waits for a group that may be about to start. The nodes start the replicas of a new partition a few
+    /// milliseconds apart, and the first vote request must not fail because of this difference. With
+    /// `member`, an earlier or later replica on this node does not count. `None` after `timeout`.
     pub async fn wait(
         &self,
         id: GroupId,

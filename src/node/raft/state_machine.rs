@@ -54,7 +54,7 @@ pub struct GroupStateMachine {
 }
 
 impl GroupStateMachine {
-    /// Continues from the newest snapshot.
+    /// Restores the state machine from the newest snapshot, if any. Fails if it cannot be read or decoded.
     pub fn open(
         log: GroupLog,
         applier: Box<dyn Applier>,
@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_keeps_its_format_on_disk() {
+    fn the_on_disk_state_format_is_stable() {
         let meta = SnapshotMeta {
             last_log_id: Some(types::log_id(LogPosition { term: 3, index: 9 })),
             last_membership: StoredMembership::new(

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_survive_their_bytes() {
+    fn voters_round_trip() {
         let joint = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         for learners in [vec![], vec![5, 6]] {
             let voters = Voters::new_with_defaults(joint.clone(), learners);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_voters_are_refused() {
+    fn malformed_voter_encodings_are_rejected() {
         assert_eq!(decode_voters(&[]), None);
         assert_eq!(decode_voters(&u64::MAX.to_be_bytes()), None);
         assert_eq!(decode_voters(&[1, 2, 3]), None);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_and_votes_survive_the_crossing() {
+    fn positions_and_votes_round_trip_through_openraft_types() {
         let at = LogPosition { term: 7, index: 9 };
         assert_eq!(position(&log_id(at)), at);
         let saved = SavedVote {

@@ -80,8 +80,8 @@ impl TransactionCoordinators {
         self.hosted.run_until_closed(both).await;
     }
 
-    /// Asks the coordinator, on any node, whether these partitions are part of the producer's
-    /// transaction, or adds them. Returns the first error.
+    /// Asks the coordinator, on any node, whether these partitions are part of the producer's transaction, or
+    /// adds them. Returns the first error. An unreachable coordinator yields `CoordinatorNotAvailable`.
     pub async fn check_partitions(
         &self,
         id: &TransactionalId,

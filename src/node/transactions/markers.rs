@@ -34,7 +34,8 @@ const OUTCOME: i32 = 1000;
 type Partitions = BTreeSet<(String, i32)>;
 type MarkerResult = Result<(), ResponseError>;
 
-/// Repeats each step until it succeeds, or until another node coordinates.
+/// Writes a transaction's markers and completes it. Retries each step until it succeeds or another
+/// node becomes the coordinator.
 pub async fn end_transaction(
     cluster: Cluster,
     shard: LocalCoordinator<TransactionTable>,
@@ -211,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_marker_survives_its_request() {
+    fn a_marker_round_trips_through_its_request() {
         for (result, outcome) in [
             (TransactionResult::Abort, None),
             (TransactionResult::Commit, Some(5)),

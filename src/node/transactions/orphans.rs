@@ -60,12 +60,13 @@ impl OpenTransaction {
     }
 }
 
+/// Whether the request comes from a peer's check for orphaned transactions, and not from a client.
 pub fn is_query(request: &ListTransactionsRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&PARTITION)
 }
 
 impl TransactionCoordinators {
-    /// Checks the partitions that this node leads, for ever.
+    /// Periodically aborts orphaned transactions on the partitions that this node leads. Does not return.
     pub(super) async fn abort_orphans(&self) {
         let mut retry = Retry::default();
         loop {

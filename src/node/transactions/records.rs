@@ -57,6 +57,7 @@ impl TransactionState {
         }
     }
 
+    /// Whether `name` is Kafka's name of a transaction state.
     pub fn is_name(name: &str) -> bool {
         Self::ALL.iter().any(|state| state.name() == name)
     }
@@ -140,6 +141,7 @@ impl TransactionValue {
         }
     }
 
+    /// Fails on an unknown version or state, and on truncated or malformed bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;
@@ -205,7 +207,8 @@ pub fn transaction_key(id: &str) -> Bytes {
     writer.finish()
 }
 
-/// Reads the transactional id in a key; `None` for a newer type of record.
+/// Reads the transactional id in a key; `None` for a newer type of record. Fails if the key is
+/// truncated or malformed.
 pub fn decode_key(bytes: &[u8]) -> Result<Option<String>, RecordError> {
     let mut reader = Reader(bytes);
     if reader.i16()? != KEY {
@@ -238,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_has_kafkas_bytes() {
+    fn a_value_matches_kafkas_encoding() {
         let golden = b"\x00\x01\
             \x00\x00\x00\x00\x00\x00\x00\x07\
             \x00\x03\
@@ -283,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn every_state_survives_its_bytes() {
+    fn every_transaction_state_round_trips() {
         for state in TransactionState::ALL {
             let mut value = value(state);
             if state == TransactionState::Empty {
@@ -296,7 +299,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode_key(&bytes);
             let _ = TransactionValue::decode(&bytes);
             let flexible = [&[0, 1][..], &bytes].concat();

@@ -12,7 +12,8 @@ use crate::protocol::frame::{decode_response, encode_request};
 /// Bytes of the length at the start of an encoded frame. The link has its own.
 const LENGTH: usize = 4;
 
-/// Sends a request to the broker of another node. All errors are retriable.
+/// Sends a request to the broker of another node. Fails with the retriable `CoordinatorNotAvailable`
+/// if no valid response arrives within `timeout`.
 pub async fn call_broker(
     cluster: &Cluster,
     node: NodeId,

@@ -57,17 +57,22 @@ pub struct TransactionTable {
 }
 
 impl TransactionTable {
+    /// `None` if the transactional id is unknown or its first record is not stored yet.
     pub fn get(&self, id: &str) -> Option<&Transaction> {
         let transaction = self.by_id.get(id);
-        transaction.filter(|it| it.stored.epoch != NO_EPOCH)
+        transaction.filter(|transaction| transaction.stored.epoch != NO_EPOCH)
     }
 
     /// All transactional ids that are in the log.
     pub fn all(&self) -> impl Iterator<Item = (&str, &TransactionValue)> {
-        let all = self.by_id.iter().map(|(id, it)| (id.as_str(), &it.stored));
+        let all = self
+            .by_id
+            .iter()
+            .map(|(id, transaction)| (id.as_str(), &transaction.stored));
         all.filter(|(_, stored)| stored.epoch != NO_EPOCH)
     }
 
+    /// The coordinator epoch.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
@@ -88,13 +93,17 @@ impl TransactionTable {
             self.by_id.insert(id.to_owned(), Transaction::new(init));
         }
         let now_ms = effects.now.wall_ms;
-        self.change(id, request, effects, |it| it.init(init, now_ms));
+        self.change(id, request, effects, |transaction| {
+            transaction.init(init, now_ms)
+        });
     }
 
     /// Handles EndTxn.
     pub fn end(&mut self, id: &str, ending: &Ending, request: RequestId, effects: &mut Effects) {
         let now_ms = effects.now.wall_ms;
-        self.change(id, request, effects, |it| it.end(ending, now_ms));
+        self.change(id, request, effects, |transaction| {
+            transaction.end(ending, now_ms)
+        });
     }
 
     /// Stores the result of a request, or responds at once if there is nothing to store.
@@ -190,14 +199,14 @@ impl TransactionTable {
             return;
         }
         let now_ms = effects.now.wall_ms;
-        self.change(&ended.id, request, effects, |it| {
-            if it.is_changing {
+        self.change(&ended.id, request, effects, |transaction| {
+            if transaction.is_changing {
                 return Err(ResponseError::ConcurrentTransactions);
             }
-            if !it.is_ending() || ended.marker.outcome != Some(it.offset) {
-                return Ok(Step::Done(it.producer()));
+            if !transaction.is_ending() || ended.marker.outcome != Some(transaction.offset) {
+                return Ok(Step::Done(transaction.producer()));
             }
-            Ok(Step::Store(Box::new(it.complete(now_ms))))
+            Ok(Step::Store(Box::new(transaction.complete(now_ms))))
         });
     }
 
@@ -254,7 +263,10 @@ impl StateMachine for TransactionTable {
             return Ok(());
         };
         let value = record.value.map(|value| TransactionValue::decode(value));
-        let is_changing = self.by_id.get(&id).is_some_and(|it| it.is_changing);
+        let is_changing = self
+            .by_id
+            .get(&id)
+            .is_some_and(|transaction| transaction.is_changing);
         match (value.transpose()?, self.by_id.get_mut(&id)) {
             (Some(value), Some(transaction)) => {
                 (transaction.stored, transaction.offset) = (value, record.offset);

@@ -124,7 +124,8 @@ impl Transaction {
         }
     }
 
-    /// Starts a producer session. An open transaction of the previous one is aborted first.
+    /// Starts a producer session. An open transaction of the previous one is aborted first. Fails if
+    /// the producer is fenced, or while the transaction is changing or ending.
     pub fn init(&self, init: &Initialization, now_ms: i64) -> Result<Step, ResponseError> {
         if self.is_changing {
             return Err(ResponseError::ConcurrentTransactions);
@@ -228,7 +229,8 @@ impl Transaction {
         change
     }
 
-    /// Adds partitions to the transaction. The first ones open it.
+    /// Adds partitions to the transaction. The first ones open it. Fails if the producer id or epoch
+    /// is wrong, or while the transaction is changing or ending.
     pub fn add(
         &self,
         producer: Producer,
@@ -255,7 +257,8 @@ impl Transaction {
         }))
     }
 
-    /// Checks that the transaction is open and has a partition, for the partition's leader.
+    /// Checks that the transaction is open and has a partition, for the partition's leader. Fails
+    /// with `TransactionAbortable` if it lacks the partition, and otherwise as [`Self::add`] does.
     pub fn verify(
         &self,
         producer: Producer,
@@ -311,7 +314,8 @@ impl Transaction {
             && self.stored.partitions.iter().any(has_later_loss)
     }
 
-    /// Commits or aborts the transaction.
+    /// Commits or aborts the transaction. Fails if the producer id or epoch is wrong, another change
+    /// is in progress, or the state does not allow this result.
     pub fn end(&self, ending: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
         self.check_settled()?;
         let is_repeated = self.check_ending(ending)?;

@@ -189,7 +189,7 @@ async fn is_closed(stream: &mut TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn answers_come_in_request_order() {
+async fn responses_are_sent_in_request_order() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"e1".as_slice(), b"p2", b"p3", b"e4", b"e5"] {
@@ -205,7 +205,7 @@ async fn answers_come_in_request_order() {
 }
 
 #[tokio::test]
-async fn pipelined_requests_start_in_order_and_a_lone_one_waits_for_them() {
+async fn pipelined_requests_start_in_order_and_an_exclusive_request_waits_for_them() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"p1", b"p2", b"p3", b"h4", b"p5"] {
@@ -224,7 +224,7 @@ async fn pipelined_requests_start_in_order_and_a_lone_one_waits_for_them() {
 }
 
 #[tokio::test]
-async fn the_pipeline_has_a_length() {
+async fn the_number_of_pipelined_requests_is_limited() {
     let bench = bench(Limits {
         pipeline: 2,
         ..default_limits()
@@ -242,7 +242,7 @@ async fn the_pipeline_has_a_length() {
 }
 
 #[tokio::test]
-async fn a_silent_request_has_no_answer_and_a_fatal_one_closes() {
+async fn a_request_may_have_no_response_and_a_fatal_one_closes_the_connection() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"s1", b"e2", b"f3"] {
@@ -264,7 +264,7 @@ async fn a_frame_may_come_byte_by_byte() {
 }
 
 #[tokio::test]
-async fn a_large_frame_comes_back_whole() {
+async fn a_large_frame_is_echoed_intact() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     send(&mut client, b"e").await;
@@ -310,7 +310,7 @@ async fn the_first_request_may_be_large() {
 }
 
 #[tokio::test]
-async fn who_says_nothing_valid_in_time_is_closed() {
+async fn a_connection_without_a_timely_valid_first_request_is_closed() {
     let bench = bench(Limits {
         first_frame_deadline: Duration::from_millis(20),
         ..default_limits()
@@ -342,7 +342,7 @@ async fn a_frame_that_never_ends_and_an_idle_client_are_closed() {
 }
 
 #[tokio::test]
-async fn a_long_request_is_not_idleness() {
+async fn a_long_running_request_does_not_trigger_the_idle_timeout() {
     let bench = bench(Limits {
         idle: Duration::from_millis(20),
         ..default_limits()
@@ -362,7 +362,7 @@ async fn a_long_request_is_not_idleness() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_ends_its_long_poll() {
+async fn a_client_disconnect_cancels_its_long_poll() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     send(&mut client, b"h").await;
@@ -372,7 +372,7 @@ async fn a_client_that_goes_away_ends_its_long_poll() {
 }
 
 #[tokio::test]
-async fn a_client_that_only_stops_sending_gets_its_answers() {
+async fn a_half_closed_connection_still_gets_its_responses() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"p1", b"p2"] {
@@ -463,7 +463,7 @@ async fn a_client_that_stalls_within_a_frame_gives_up_scarce_memory() {
 }
 
 #[tokio::test]
-async fn shutdown_answers_what_is_under_way_and_starts_nothing() {
+async fn shutdown_finishes_in_flight_requests_and_starts_no_new_ones() {
     let mut bench = bench(default_limits()).await;
     let (mut busy, mut idle) = (bench.connect().await, bench.connect().await);
     send(&mut busy, b"p1").await;
@@ -479,7 +479,7 @@ async fn shutdown_answers_what_is_under_way_and_starts_nothing() {
 }
 
 #[tokio::test]
-async fn shutdown_does_not_wait_for_ever() {
+async fn shutdown_has_a_timeout() {
     let mut bench = bench(Limits {
         drain: Duration::from_millis(20),
         ..default_limits()

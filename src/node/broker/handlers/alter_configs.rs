@@ -46,7 +46,8 @@ pub async fn handle(cx: &HandlerContext, request: &AlterConfigsRequest) -> Alter
     respond(request, alter(cx, changes).await)
 }
 
-/// Makes the valid changes. Each resource has its own result, in the same order.
+/// Makes the valid changes. Each resource has its own result, in the same order. A resource fails if
+/// it is unknown, or if its change is invalid or not committed in time.
 pub async fn alter(cx: &HandlerContext, request: AlterRequest<'_>) -> Vec<Result<(), ApiError>> {
     // Another node may have just created a topic. If the barrier fails, the change fails as well.
     let _ = cx.cluster.read_barrier().await;
@@ -77,7 +78,11 @@ fn plan(
     view: &ClusterView<'_>,
     resources: Vec<ResourceChange<'_>>,
 ) -> Vec<Result<(Resource, ConfigChange), ApiError>> {
-    let repeated = repeated(resources.iter().map(|it| (it.resource_type, it.name)));
+    let repeated = repeated(
+        resources
+            .iter()
+            .map(|resource| (resource.resource_type, resource.name)),
+    );
     let plan = |resource: ResourceChange<'_>| {
         if repeated.contains(&(resource.resource_type, resource.name)) {
             let message = "the request names this resource more than once";
@@ -115,7 +120,7 @@ fn replacement(kind: i8, configs: &[AlterableConfig]) -> Result<ConfigChange, Ap
     configs.map(ConfigChange::Replace)
 }
 
-/// Checks that a request names each config of a resource only once.
+/// Fails with `InvalidRequest` if a request names a config of a resource more than once.
 pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
     match repeated(names).first() {
         None => Ok(()),
@@ -126,7 +131,8 @@ pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiEr
     }
 }
 
-/// Returns the new value of a config if it is valid for this type of resource.
+/// Returns the new value of a config if it is valid for this type of resource. Otherwise fails with
+/// `InvalidRequest` (a null value or a broker config) or `InvalidConfig`.
 pub fn checked_value(kind: i8, name: &str, value: Option<&StrBytes>) -> Result<String, ApiError> {
     let value = required_value(name, value)?;
     let (checked, code) = match kind {
@@ -143,6 +149,7 @@ pub fn checked_value(kind: i8, name: &str, value: Option<&StrBytes>) -> Result<S
     Ok(value)
 }
 
+/// Fails with `InvalidRequest` if the value of the config `name` is null.
 pub fn required_value(name: &str, value: Option<&StrBytes>) -> Result<String, ApiError> {
     value.map(ToString::to_string).ok_or_else(|| {
         let message = format!("{name}: this operation needs a value");

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_is_named_from_zero_on() {
+    fn produce_is_advertised_from_version_0() {
         let answer = handle(3, &named("a", "1"));
         assert_eq!(answer.error_code, 0);
         assert_eq!(answer.api_keys.len(), SUPPORTED_APIS.len());
@@ -128,7 +128,7 @@ mod tests {
         for version in 0..=4 {
             let answer = handle(version, &named("a", "1"));
             let levels = answer.finalized_features.iter();
-            let levels: Vec<i16> = levels.map(|it| it.max_version_level).collect();
+            let levels: Vec<i16> = levels.map(|feature| feature.max_version_level).collect();
             assert_eq!(levels, if version < 3 { vec![] } else { vec![2] });
             let supported = answer.supported_features.len();
             assert_eq!(supported, usize::from(version >= 4));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn too_new_names_its_own_range_only() {
+    fn an_unsupported_version_gets_only_the_api_versions_range() {
         let answer = too_new();
         assert_eq!(answer.error_code, 35);
         assert_eq!(answer.api_keys.len(), 1);

@@ -39,8 +39,8 @@ pub fn produced(
     (requested, batch)
 }
 
-/// Bugs `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`: the error that a leader
-/// returns instead of appending a batch.
+/// Bugs `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`: the error that a
+/// leader returns instead of appending a batch. `None` if no bug applies to this batch.
 pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
     if planted(Bug::UnknownIdAfterRestart)
         && BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= FIRST_UNKNOWN_ID)
@@ -62,7 +62,8 @@ pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError>
     }
 }
 
-/// Bug `plain-batch-stored-twice`: a batch that is appended in addition.
+/// Bug `plain-batch-stored-twice`: a batch that is appended in addition. `None` if no bug applies to
+/// this batch.
 pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
     let is_due = planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && is_due(batch);
     is_due.then(|| batch.clone())

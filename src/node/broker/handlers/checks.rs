@@ -26,7 +26,8 @@ pub fn epoch_of(serving: ServingRole) -> i32 {
 }
 
 /// Compares the client's leader epoch with the replica's (KIP-320). A client that does not know the
-/// epoch sends -1.
+/// epoch sends -1. Fails with `FencedLeaderEpoch` if the client's is older, and `UnknownLeaderEpoch`
+/// if it is newer.
 pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
     let epoch = epoch_of(serving);
     match client_epoch {
@@ -37,7 +38,8 @@ pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), Respon
     }
 }
 
-/// Checks that this replica is the leader. The client's epoch is checked first, as in Apache Kafka.
+/// Fails with `NotLeaderOrFollower` on a follower. The errors of [`check_epoch`] come first, as in
+/// Apache Kafka.
 pub fn check_leader(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
     check_epoch(serving, client_epoch)?;
     match serving {
@@ -48,7 +50,8 @@ pub fn check_leader(serving: ServingRole, client_epoch: i32) -> Result<(), Respo
 
 /// Checks that a topic with this name may be created. The name must be valid and new. Like Apache
 /// Kafka, rejects a name that differs from an existing one only in dots and underscores, because
-/// Kafka's metrics replace dots with underscores.
+/// Kafka's metrics replace dots with underscores. Fails with `TopicAlreadyExists` if the name is
+/// taken, and otherwise with `InvalidTopicException`.
 pub fn check_new_name(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
     valid_name(name).map_err(|why| ApiError::new(ResponseError::InvalidTopicException, why))?;
     if image.topic(name).is_some() {
@@ -75,6 +78,7 @@ fn collision<'a>(image: &'a MetadataImage, name: &str) -> Option<&'a str> {
         .map(String::as_str)
 }
 
+/// Fails with `UnknownTopicOrPartition` if there is no such topic.
 pub fn find_topic<'a>(
     image: &'a MetadataImage,
     name: &str,
@@ -91,7 +95,8 @@ pub fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
-/// Checks the replicas that a client chose for a partition.
+/// Checks the replicas that a client chose for a partition. Fails with `InvalidReplicaAssignment` if
+/// the list is empty or has an unknown or duplicate broker.
 pub fn check_replicas(
     spec: &NodeSpec,
     partition: i32,
@@ -159,7 +164,7 @@ mod tests {
     };
 
     #[test]
-    fn the_epoch_is_judged_before_the_role() {
+    fn the_leader_epoch_is_checked_before_leadership() {
         assert_eq!(check_leader(LEADER, 5), Ok(()));
         assert_eq!(check_leader(LEADER, -1), Ok(()));
         for serving in [LEADER, FOLLOWER] {

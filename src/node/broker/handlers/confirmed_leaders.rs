@@ -33,7 +33,8 @@ impl<'a> ConfirmedLeaders<'a> {
         Self { cluster, confirmed }
     }
 
-    /// Returns a confirmed leader, or the error for a client that knows `client_epoch`.
+    /// Returns the local replica of a partition. Fails if the partition is unknown, `client_epoch` is
+    /// not its leader epoch, or a majority has not confirmed this node as its leader.
     pub fn get(
         &self,
         (topic, index): PartitionName<'a>,

@@ -99,7 +99,10 @@ fn replicas(
     assignments: &[CreatePartitionsAssignment],
 ) -> Result<Vec<Vec<NodeId>>, ApiError> {
     let first = topic.partitions.len();
-    let factor = topic.partitions.first().map_or(0, |it| it.replicas.len());
+    let factor = topic
+        .partitions
+        .first()
+        .map_or(0, |partition| partition.replicas.len());
     if assignments.len() != count as usize {
         let given = assignments.len();
         let message = format!("{given} assignments for {count} new partitions: use one for each");
@@ -186,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_only_grows() {
+    fn the_partition_count_can_only_increase() {
         let new = plan_all(vec![topic("a", 5)]).remove(0).unwrap();
         assert_eq!((new.count, new.assignments), (3, None));
         for count in [2, 1, 0, -1, i32::MIN, i32::MAX, 999] {
@@ -197,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_named_once() {
+    fn a_duplicate_topic_in_a_request_is_rejected() {
         let plans = plan_all(vec![topic("a", 3), topic("a", 4)]);
         assert_eq!(plans, [Err(42), Err(42)]);
     }

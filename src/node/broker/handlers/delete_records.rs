@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn only_topics_with_retention_lose_records() {
+    fn records_can_be_deleted_only_from_topics_with_retention() {
         let mut fixture = Fixture::new();
         for topic in ["a", "compacted", "both", "__consumer_offsets"] {
             fixture.topic(topic, 1);

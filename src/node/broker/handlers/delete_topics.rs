@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_are_named_as_the_version_names_them() {
+    fn topics_are_identified_by_name_or_id_depending_on_the_version() {
         let by_name = DeleteTopicsRequest::default().with_topic_names(vec![TopicName(text("a"))]);
         assert_eq!(requested(5, &by_name), [named("a")]);
         let state = DeleteTopicState::default().with_name(Some(TopicName(text("a"))));

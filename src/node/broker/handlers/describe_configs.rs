@@ -134,7 +134,8 @@ fn broker(
     Ok(entries.chain(form.own(view, node)).collect())
 }
 
-/// Finds a broker by its name in requests. An empty name stands for all brokers.
+/// Finds a broker by its name in requests. An empty name stands for all brokers. Fails with
+/// `InvalidRequest` if the name is not a broker id of this cluster.
 pub fn find_broker(spec: &NodeSpec, name: &str) -> Result<NodeId, ApiError> {
     if name.is_empty() {
         return Ok(ALL_BROKERS);
@@ -320,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn configs_that_were_set_while_brokers_run_are_listed_as_such() {
+    fn dynamic_broker_configs_are_listed_with_their_source() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         let set = |name: &str| BTreeMap::from([(name.to_owned(), "5".to_owned())]);
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_asked_for() {
+    fn only_the_requested_configs_are_described() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         let keys = vec![text("retention.ms"), text("no.such")];
@@ -352,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_refused_in_words() {
+    fn unknown_and_invalid_resources_get_an_error_with_a_message() {
         let fixture = Fixture::new();
         for (kind, name, code) in [
             (TOPIC, "b", 3),

@@ -26,8 +26,14 @@ pub async fn handle(
     // Clients do not see the copy of an extra voter.
     let replicas = hosted
         .iter()
-        .filter(|it| it.raft().replicas().contains(&me));
-    let sizes = replicas.map(|it| (it.topic(), it.index(), it.raft().log().bytes() as i64));
+        .filter(|replica| replica.raft().replicas().contains(&me));
+    let sizes = replicas.map(|replica| {
+        (
+            replica.topic(),
+            replica.index(),
+            replica.raft().log().bytes() as i64,
+        )
+    });
     let directory = DescribeLogDirsResult::default()
         .with_log_dir(text(cx.cluster.spec().data_dir.to_string_lossy()))
         .with_topics(topics(request, sizes.collect()))
@@ -92,11 +98,11 @@ mod tests {
         let topics = topics(request, REPLICAS.to_vec());
         let replicas = topics.iter().flat_map(|topic| {
             let partitions = topic.partitions.iter();
-            partitions.map(|it| {
+            partitions.map(|partition| {
                 (
                     topic.name.to_string(),
-                    it.partition_index,
-                    it.partition_size,
+                    partition.partition_index,
+                    partition.partition_size,
                 )
             })
         });
@@ -117,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn null_requests_all_replicas_in_order() {
+    fn a_null_topic_list_describes_all_replicas_in_order() {
         let all = [("a", 0, 5), ("a", 2, 6), ("b", 0, 7)];
         let all = all.map(|(topic, index, size)| (topic.to_owned(), index, size));
         assert_eq!(described(&request(None)), all);
@@ -125,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_are_not_here_are_left_out() {
+    fn replicas_not_hosted_on_this_node_are_omitted() {
         let some = request(Some(&[("a", 1), ("a", 2), ("a", 2), ("c", 0), ("b", -1)]));
         assert_eq!(described(&some), [("a".to_owned(), 2, 6)]);
     }

@@ -155,9 +155,9 @@ mod tests {
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id.0, partition.leader_epoch), (2, 4));
         let voters = partition.current_voters.iter();
-        let voters = voters.map(|it| {
-            let times = (it.last_fetch_timestamp, it.last_caught_up_timestamp);
-            (it.replica_id.0, it.log_end_offset, times)
+        let voters = voters.map(|voter| {
+            let times = (voter.last_fetch_timestamp, voter.last_caught_up_timestamp);
+            (voter.replica_id.0, voter.log_end_offset, times)
         });
         let expected = [(1, 9, (70, 70)), (2, 9, (80, 80)), (3, 7, (60, -1))];
         assert_eq!(voters.collect::<Vec<_>>(), expected);
@@ -178,7 +178,11 @@ mod tests {
             assert!(!names_metadata(&request));
             let refused = refuse(&request, ResponseError::UnknownTopicOrPartition);
             let partitions = refused.topics.iter().flat_map(|topic| &topic.partitions);
-            assert!(partitions.map(|it| it.error_code).all(|code| code == 3));
+            assert!(
+                partitions
+                    .map(|partition| partition.error_code)
+                    .all(|code| code == 3)
+            );
         }
     }
 }

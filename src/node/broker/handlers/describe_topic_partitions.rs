@@ -159,7 +159,10 @@ mod tests {
     /// The name, error code and partitions of each topic.
     fn topics(response: &DescribeTopicPartitionsResponse) -> Vec<(&str, i16, Vec<i32>)> {
         let topics = response.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|it| it.partition_index);
+            let partitions = topic
+                .partitions
+                .iter()
+                .map(|partition| partition.partition_index);
             let name = topic.name.as_ref().unwrap().as_str();
             (name, topic.error_code, partitions.collect())
         });

@@ -168,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn only_another_leader_has_to_hand_over() {
+    fn a_preferred_election_requires_a_current_leader_that_is_not_the_preferred_one() {
         assert_eq!(code(check(PREFERRED, Some(2))), 0);
         assert_eq!(code(check(PREFERRED, Some(1))), 84);
         assert_eq!(code(check(PREFERRED, None)), 80);
     }
 
     #[test]
-    fn nobody_is_elected_without_all_records() {
+    fn unclean_and_unknown_election_types_are_rejected() {
         assert_eq!(code(check(UNCLEAN, Some(2))), 84);
         let error = check(UNCLEAN, None).unwrap_err();
         assert_eq!(error.code.code(), 83);
@@ -221,7 +221,10 @@ mod tests {
     fn a_request_for_all_partitions_gets_only_the_changes() {
         let counts = |request: &ElectLeadersRequest| -> Vec<usize> {
             let topics = respond(request, &answers()).replica_election_results;
-            topics.iter().map(|it| it.partition_result.len()).collect()
+            topics
+                .iter()
+                .map(|topic| topic.partition_result.len())
+                .collect()
         };
         let all = ElectLeadersRequest::default().with_topic_partitions(None);
         assert_eq!(counts(&all), [1, 0]);

@@ -11,7 +11,7 @@ use crate::node::transactions::TransactionCoordinators;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// Creates the internal topic of the coordinators if it is missing.
+/// Returns the coordinator of each key. Creates the coordinators' internal topic if it is missing.
 pub async fn handle(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn each_operation_has_its_checks() {
+    fn each_config_operation_is_validated() {
         let list = |words: &str| ListChange {
             words: words.to_owned(),
             default: "delete".to_owned(),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_config_is_changed_once() {
+    fn a_duplicate_config_in_a_request_is_rejected() {
         let set = config("retention.ms", SET, Some("5"));
         let delete = config("retention.ms", DELETE, None);
         assert_eq!(

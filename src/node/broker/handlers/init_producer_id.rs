@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_and_its_epoch_come_together() {
+    fn a_producer_id_without_an_epoch_is_rejected() {
         let idempotent = InitProducerIdRequest::default().with_transactional_id(None);
         assert_eq!(check(&idempotent), Ok(()));
         let again = idempotent

@@ -51,7 +51,8 @@ fn respond(
     let topics = topics.map(|name| resource(TOPIC, name.clone()));
     let brokers = view.brokers().into_iter();
     let brokers = brokers.map(|broker| resource(BROKER, broker.id.0.to_string()));
-    let is_wanted = |it: &ConfigResource| types.is_empty() || types.contains(&it.resource_type);
+    let is_wanted =
+        |resource: &ConfigResource| types.is_empty() || types.contains(&resource.resource_type);
     response.with_config_resources(topics.chain(brokers).filter(is_wanted).collect())
 }
 
@@ -73,7 +74,7 @@ mod tests {
     fn names(types: &[i8]) -> Vec<String> {
         let resources = list(1, types).config_resources.into_iter();
         resources
-            .map(|it| format!("{} {}", it.resource_type, &*it.resource_name))
+            .map(|resource| format!("{} {}", resource.resource_type, &*resource.resource_name))
             .collect()
     }
 

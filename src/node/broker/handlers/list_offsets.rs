@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hit_a_miss_and_an_error() {
+    fn the_response_reports_found_offsets_missing_offsets_and_errors() {
         let answer = respond(4, &request(), sample);
         let found: Vec<_> = answer.topics[0]
             .partitions
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn special_timestamps_have_their_versions() {
+    fn special_timestamps_require_a_minimum_version() {
         assert_eq!(OffsetQuery::of(1, -1), Ok(OffsetQuery::Latest));
         assert_eq!(OffsetQuery::of(1, -2), Ok(OffsetQuery::Earliest));
         assert_eq!(OffsetQuery::of(1, 0), Ok(OffsetQuery::At(0)));

@@ -28,8 +28,10 @@ fn respond(
 ) -> ListPartitionReassignmentsResponse {
     let is_requested = |topic: &TopicImage, index: i32| {
         request.topics.as_ref().is_none_or(|topics| {
-            let mut topics = topics.iter().filter(|it| it.name.as_str() == topic.name);
-            topics.any(|it| it.partition_indexes.contains(&index))
+            let mut topics = topics
+                .iter()
+                .filter(|requested| requested.name.as_str() == topic.name);
+            topics.any(|requested| requested.partition_indexes.contains(&index))
         })
     };
     let topics = image.topics.values().filter_map(|topic| {
@@ -37,7 +39,9 @@ fn respond(
         let moving = partitions.filter(|(index, partition)| {
             partition.reassignment.is_active() && is_requested(topic, *index)
         });
-        let moving: Vec<_> = moving.map(|(index, it)| ongoing(index, it)).collect();
+        let moving: Vec<_> = moving
+            .map(|(index, partition)| ongoing(index, partition))
+            .collect();
         let name = TopicName(text(&*topic.name));
         let response = OngoingTopicReassignment::default().with_name(name);
         (!moving.is_empty()).then(|| response.with_partitions(moving))
@@ -103,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn only_moves_in_progress_are_listed() {
+    fn only_ongoing_reassignments_are_listed() {
         let image = moving().image;
         let listed = respond(&image, &request(&[0, 1, 7]));
         let moving = &listed.topics[0].partitions[..];

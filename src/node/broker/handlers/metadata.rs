@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn null_asks_for_all_and_an_empty_list_for_none_but_in_version_0() {
+    fn null_requests_all_topics_and_an_empty_list_none_except_in_version_0() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         fixture.topic("__consumer_offsets", 1);
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn only_lawful_missing_names_are_created() {
+    fn only_missing_topics_with_valid_names_are_auto_created() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         let request = asks(&["a", "b", "b", "c/d", "__consumer_offsets"]);
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_creation_is_retriable_and_a_hopeless_one_is_not() {
+    fn auto_creation_timeouts_are_retriable_and_invalid_names_are_not() {
         let judge = |code| retriable(&ApiError::new(code, "")).code();
         assert_eq!(judge(ResponseError::RequestTimedOut), 5);
         assert_eq!(judge(ResponseError::TopicAlreadyExists), 5);

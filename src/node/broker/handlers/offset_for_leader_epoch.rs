@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_has_the_word_where_it_knows_the_epoch() {
+    fn the_end_offset_of_a_known_epoch_comes_from_the_log() {
         assert_eq!(epoch_end(3, (3, 50), (9, 5, 100)), (3, 50));
         assert_eq!(epoch_end(4, (3, 50), (9, 5, 100)), (3, 50));
     }

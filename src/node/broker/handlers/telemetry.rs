@@ -11,7 +11,7 @@ use uuid::Uuid;
 /// How long a client waits before it asks again. The default of Kafka's `interval.ms`.
 const PUSH_INTERVAL_MS: i32 = 300_000;
 
-/// Assigns an id to a client that has none.
+/// Handles GetTelemetrySubscriptions (KIP-714). Assigns an instance id to a client that has none.
 pub fn subscriptions(
     request: &GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
@@ -21,7 +21,7 @@ pub fn subscriptions(
         .with_push_interval_ms(PUSH_INTERVAL_MS)
 }
 
-/// Drops the metrics.
+/// Handles PushTelemetry (KIP-714) and discards the metrics.
 pub fn push(request: &PushTelemetryRequest) -> PushTelemetryResponse {
     let has_id = !request.client_instance_id.is_nil();
     let error = (!has_id).then_some(ResponseError::InvalidRequest);

@@ -39,6 +39,7 @@ pub async fn add(
     AddOffsetsToTxnResponse::default().with_error_code(error.map_or(0, |error| error.code()))
 }
 
+/// Handles TxnOffsetCommit.
 pub async fn commit(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,

@@ -75,6 +75,7 @@ impl<'a> ClusterView<'a> {
             .collect()
     }
 
+    /// Returns `None` for a node that is not in the cluster.
     pub fn endpoint(&self, node: NodeId) -> Option<Endpoint> {
         endpoint(self.spec, node)
     }

@@ -132,9 +132,9 @@ mod tests {
                 let topics = marker.topics.iter();
                 topics.flat_map(move |topic| {
                     let partitions = topic.partitions.iter();
-                    partitions.map(move |it| {
-                        let place = (topic.name.as_str(), it.partition_index);
-                        (marker.producer_id.0, place, it.error_code)
+                    partitions.map(move |partition| {
+                        let place = (topic.name.as_str(), partition.partition_index);
+                        (marker.producer_id.0, place, partition.error_code)
                     })
                 })
             })

@@ -56,7 +56,7 @@ fn a_move_adds_all_new_voters_before_it_removes_one() {
 }
 
 #[test]
-fn a_cancelled_move_gets_its_voters_back_and_leaves_no_learner() {
+fn a_canceled_move_restores_the_voters_and_leaves_no_learner() {
     let mut partition = moving(&[1, 2, 3], &[1, 4]);
     partition.move_to(&partition.original(), 8);
     let step = |voters, learners| {

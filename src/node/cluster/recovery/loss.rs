@@ -15,7 +15,8 @@ use crate::node::report::report;
 
 impl Recoverer {
     /// Stores a loss in the metadata, before the partition gets a leader. Producers and transactions
-    /// depend on the records from `offset` on, which may be gone.
+    /// depend on the records from `offset` on, which may be gone. Fails if the loss is not committed
+    /// and known to all members in time.
     pub(super) async fn record_loss(
         &mut self,
         group: &Arc<RaftGroup>,

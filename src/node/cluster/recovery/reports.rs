@@ -149,8 +149,8 @@ impl RecoveringReplica {
         })
     }
 
-    /// Returns the furthest end of the logs that the voters still have. Used only if the user
-    /// accepts that all entries after it are lost.
+    /// Returns the furthest end of the logs that the voters still have. Used only if the user accepts
+    /// that all entries after it are lost. `None` until all other voters have reported.
     pub fn best_copy(&self) -> Option<RecoveryTarget> {
         let lasts = self.reports.values().map(|report| report.last);
         let end = lasts.chain([self.own.last]).max().flatten();
@@ -162,9 +162,10 @@ impl RecoveringReplica {
         })
     }
 
-    /// The term in which this replica has to make all members voters, if it has to: no member can be elected,
-    /// and none has, or may have had, a longer log. That happens when all logs are empty, when a learner has the
-    /// longest one, or when a damaged one names voters that have left.
+    /// The term in which this replica has to make all members voters, if it has to: no member can be
+    /// elected, and none has, or may have had, a longer log. That happens when all logs are empty,
+    /// when a learner has the longest one, or when a damaged one names voters that have left.
+    /// Otherwise, or while a report is missing, returns `None`.
     pub fn term_to_force_voters(&self) -> Option<u64> {
         let me = self.own.member.node();
         let is_behind = |(node, report): (&NodeId, &ReplicaReport)| {

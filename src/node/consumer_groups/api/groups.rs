@@ -75,7 +75,9 @@ fn missing_group(version: i16, id: &str) -> DescribedGroup {
 /// than their assignments.
 fn described_group(group: &ConsumerGroup) -> DescribedGroup {
     let protocol = group.stable_protocol();
-    let members = group.members().map(|it| described_member(it, protocol));
+    let members = group
+        .members()
+        .map(|member| described_member(member, protocol));
     DescribedGroup::default()
         .with_group_state(text(group.state_name()))
         .with_protocol_type(text(group.protocol_type()))

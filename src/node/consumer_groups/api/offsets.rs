@@ -100,7 +100,8 @@ pub fn commit_code(
     }
 }
 
-/// Commits offsets, at once or at the end of a transaction.
+/// Commits offsets, at once or at the end of a transaction. Fails if an id is invalid, this node is
+/// not the coordinator, the group rejects the committer, or the write fails.
 pub async fn store<L: StateLog>(
     shard: CoordinatorLookup<L>,
     request: &OffsetCommitRequest,
@@ -126,7 +127,8 @@ pub async fn store<L: StateLog>(
         .await
 }
 
-/// For each partition of the request, in order: the change to store, or an error.
+/// For each partition of the request, in order: the change to store, or an error. A partition fails
+/// if it is unknown or its metadata is too large.
 pub fn checked_changes(
     image: &MetadataImage,
     request: &OffsetCommitRequest,
@@ -402,7 +404,7 @@ async fn try_delete<L: StateLog>(
     check_group(&request.group_id)?;
     let requested = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
-        partitions.map(|it| (topic.name.to_string(), it.partition_index))
+        partitions.map(|partition| (topic.name.to_string(), partition.partition_index))
     });
     let requested: Vec<(String, i32)> = requested.collect();
     let mut results = Ok(Vec::new());

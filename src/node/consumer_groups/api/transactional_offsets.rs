@@ -19,8 +19,8 @@ use crate::node::metadata::MetadataImage;
 /// The first version with the member's id and generation (KIP-447).
 const MEMBERS: i16 = 3;
 
-/// `verify` asks the transaction coordinator whether the group's partition of `__consumer_offsets`
-/// is part of the transaction.
+/// Handles TxnOffsetCommit. `verify` asks the transaction coordinator whether the group's partition
+/// of `__consumer_offsets` is part of the transaction.
 pub async fn commit<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,

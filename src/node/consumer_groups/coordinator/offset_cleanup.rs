@@ -54,7 +54,7 @@ impl Coordinator {
     /// Handles OffsetDelete: removes offsets of topics that no member subscribes to.
     ///
     /// The request gets its response when the removal is stored, or at once if the whole request
-    /// fails.
+    /// fails. It fails if the group is unknown or has members that are not consumers.
     pub fn delete_offsets(
         &mut self,
         id: &str,
@@ -143,7 +143,9 @@ impl Coordinator {
         effects: &mut Effects,
     ) {
         let groups = self.groups.iter();
-        let changes: Vec<_> = groups.map(|(id, it)| (id.clone(), changes(it))).collect();
+        let changes: Vec<_> = groups
+            .map(|(id, group)| (id.clone(), changes(group)))
+            .collect();
         for (id, changes) in changes {
             self.change_offsets(&id, changes, None, effects);
         }

@@ -6,6 +6,7 @@ use crate::node::consumer_groups::records::GroupValue;
 use crate::node::coordinator::ReplayMode;
 
 impl Coordinator {
+    /// Applies an offset record from the log.
     pub fn replay_offset(
         &mut self,
         id: &str,
@@ -22,6 +23,7 @@ impl Coordinator {
         }
     }
 
+    /// Applies a group metadata record from the log. A `value` of `None` is a tombstone.
     pub fn replay_group(&mut self, id: &str, value: Option<GroupValue>, now: EventTime) {
         match value {
             Some(value) => self.group_or_new(id, now).restore(value, now),

@@ -39,6 +39,7 @@ impl Coordinator {
         }
     }
 
+    /// Fails with `UnknownMemberId` for an unknown group, and otherwise as [`ConsumerGroup::heartbeat`] does.
     pub fn heartbeat(
         &mut self,
         id: &str,
@@ -54,7 +55,7 @@ impl Coordinator {
         )
     }
 
-    /// Handles LeaveGroup. Returns one result per member.
+    /// Handles LeaveGroup. Returns one result per member. An unknown or fenced member gets an error.
     pub fn leave(
         &mut self,
         id: &str,
@@ -135,7 +136,11 @@ impl Coordinator {
 
     /// Checks the limit for the metadata of all members, over all groups of this coordinator.
     fn check_member_bytes(&self, join: &JoinRequest) -> Result<(), ResponseError> {
-        let offered: usize = join.protocols.iter().map(|it| it.metadata.len()).sum();
+        let offered: usize = join
+            .protocols
+            .iter()
+            .map(|protocol| protocol.metadata.len())
+            .sum();
         let held: usize = self.groups.values().map(ConsumerGroup::member_bytes).sum();
         let fits = (offered + held <= limits::PARTITION_METADATA).then_some(());
         fits.ok_or(ResponseError::GroupMaxSizeReached)

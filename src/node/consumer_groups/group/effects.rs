@@ -119,6 +119,7 @@ impl LogWrite for GroupWrite {
 pub type Effects = coordinator::Effects<GroupResponse, GroupWrite>;
 
 impl Effects {
+    /// Queues a successful JoinGroup response.
     pub fn joined(&mut self, request: RequestId, joined: JoinAccepted) {
         self.responses
             .push((request, GroupResponse::Join(Ok(joined))));
@@ -131,6 +132,7 @@ impl Effects {
             .push((request, GroupResponse::Join(Err(refused))));
     }
 
+    /// Queues a SyncGroup response.
     pub fn sync(&mut self, request: RequestId, result: Result<SyncAccepted, ResponseError>) {
         self.responses.push((request, GroupResponse::Sync(result)));
     }

@@ -13,7 +13,8 @@ pub struct LeavingMember {
 }
 
 impl ConsumerGroup {
-    /// Renews the session of a member. The error REBALANCE_IN_PROGRESS makes the member rejoin.
+    /// Renews the session of a member. The error REBALANCE_IN_PROGRESS makes the member rejoin. Also fails if
+    /// the member is unknown or fenced, its generation is wrong, or the group is being removed.
     pub fn heartbeat(
         &mut self,
         member_id: &str,
@@ -40,6 +41,7 @@ impl ConsumerGroup {
         }
     }
 
+    /// Removes a member. Fails if it is unknown or fenced, or if the group is being removed.
     pub fn leave(
         &mut self,
         leaving: &LeavingMember,
@@ -116,7 +118,8 @@ impl ConsumerGroup {
         self.try_complete_join(effects);
     }
 
-    /// Removes a member without starting a rebalance. Returns its pending request.
+    /// Removes a member without starting a rebalance. Returns its pending request. `None` if the
+    /// member is unknown.
     pub fn forget_member(&mut self, id: &str) -> Option<super::PendingRequest> {
         let member = self.members.remove(id)?;
         self.unsynced.remove(id);

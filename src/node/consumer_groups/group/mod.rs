@@ -252,7 +252,7 @@ impl ConsumerGroup {
         self.transition(State::Empty, now);
     }
 
-    /// When [`ConsumerGroup::expire`] has to be called next.
+    /// When [`ConsumerGroup::expire`] has to be called next. `None` if no timer is set.
     pub fn deadline(&self) -> Option<Instant> {
         let members = self.members.values().filter_map(Member::deadline);
         let pending = self.pending.values().copied();

@@ -44,10 +44,12 @@ struct PendingOffset {
 }
 
 impl GroupOffsets {
+    /// The committed offset of a partition, if there is one.
     pub fn get(&self, topic: &str, partition: i32) -> Option<&OffsetValue> {
         self.committed.get(topic)?.get(&partition)
     }
 
+    /// The committed offsets, by topic and partition.
     pub fn topics(&self) -> &BTreeMap<String, BTreeMap<i32, OffsetValue>> {
         &self.committed
     }
@@ -130,6 +132,7 @@ impl GroupOffsets {
         self.was_used
     }
 
+    /// Whether there are no committed, in-flight or transactional offsets.
     pub fn can_drop(&self) -> bool {
         self.committed.is_empty() && self.in_flight.is_empty() && self.pending.is_empty()
     }
@@ -201,7 +204,8 @@ impl GroupOffsets {
 }
 
 impl ConsumerGroup {
-    /// Checks whether this client may commit now. If the client is a member, renews its session.
+    /// Checks whether this client may commit now. If the client is a member, renews its session. Fails for an
+    /// unknown or fenced member, a wrong generation, or a group that is dead or waits for SyncGroup.
     pub fn check_commit(
         &mut self,
         committer: CommitIdentity<'_>,
@@ -232,8 +236,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Checks whether this client may commit offsets in a transaction. Older producers do not say for
-    /// which member they commit.
+    /// Checks whether this client may commit offsets in a transaction. Older producers do not say for which
+    /// member they commit. Fails for an unknown or fenced member, a wrong generation, or a dead group.
     pub fn check_transactional_commit(
         &self,
         committer: CommitIdentity<'_>,

@@ -169,6 +169,7 @@ impl ConsumerGroup {
         (*name).to_owned()
     }
 
+    /// The assignment of each member, by member id.
     pub fn assignment(&self) -> BTreeMap<String, Bytes> {
         self.members
             .values()

@@ -54,7 +54,7 @@ impl GroupValue {
         writer.finish()
     }
 
-    /// Reads versions 0 to 3.
+    /// Reads versions 0 to 3. Fails on other versions and on truncated or malformed bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;

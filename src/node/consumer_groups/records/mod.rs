@@ -36,6 +36,7 @@ const OFFSET_KEYS: std::ops::RangeInclusive<i16> = 0..=1;
 const GROUP_KEY: i16 = 2;
 
 impl Key {
+    /// Fails if the key is truncated or malformed. An unknown version yields `Foreign`.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;
@@ -55,8 +56,8 @@ impl Key {
     }
 }
 
-/// Topics in the metadata of a member of a "consumer" group (Kafka's ConsumerProtocolSubscription,
-/// any version: the fields after the topics are not read).
+/// Topics in the metadata of a member of a "consumer" group (Kafka's ConsumerProtocolSubscription, any
+/// version: the fields after the topics are not read). Fails if the metadata is truncated or malformed.
 pub fn subscribed_topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
     let mut reader = Reader(metadata);
     let version = reader.i16()?;

@@ -48,7 +48,7 @@ impl OffsetValue {
         writer.finish()
     }
 
-    /// Reads versions 0 to 4.
+    /// Reads versions 0 to 4. Fails on other versions and on truncated or malformed bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;

@@ -59,7 +59,7 @@ fn an_offset_value_is_written_in_version_four() {
 }
 
 #[test]
-fn later_tagged_fields_are_passed_over() {
+fn unknown_tagged_fields_are_skipped() {
     let mut bytes = offset(5, None).encode().to_vec();
     assert_eq!(bytes.pop(), Some(0), "it has no tagged field");
     bytes.extend(b"\x01\x07\x03new");
@@ -67,7 +67,7 @@ fn later_tagged_fields_are_passed_over() {
 }
 
 #[test]
-fn a_long_text_has_a_length_of_two_bytes() {
+fn a_long_string_has_a_two_byte_length() {
     let value = OffsetValue {
         metadata: "x".repeat(4096),
         ..offset(5, None)
@@ -173,7 +173,7 @@ fn the_topics_of_a_subscription_are_read() {
 }
 
 #[test]
-fn a_count_that_lies_is_refused_before_memory_is_taken() {
+fn an_oversized_count_is_rejected_before_allocating() {
     let lie = b"\x00\x03\x00\x00\x00\x00\x00\x03\xff\xff\xff\xff\
         \x00\x00\x00\x00\x00\x00\x00\x02\x7f\xff\xff\xff";
     assert_eq!(GroupValue::decode(lie), Err(RecordError::Short));
@@ -181,7 +181,7 @@ fn a_count_that_lies_is_refused_before_memory_is_taken() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let _ = Key::decode(&bytes);
         let _ = OffsetValue::decode(&bytes);
         let _ = GroupValue::decode(&bytes);
@@ -189,7 +189,7 @@ proptest! {
     }
 
     #[test]
-    fn every_prefix_of_a_value_is_refused(cut in 0_usize..60) {
+    fn every_truncated_value_is_rejected(cut in 0_usize..60) {
         let whole = group().encode();
         prop_assume!(cut < whole.len());
         prop_assert!(GroupValue::decode(&whole[..cut]).is_err());

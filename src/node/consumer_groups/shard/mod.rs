@@ -15,7 +15,8 @@ pub type GroupShard<L> = CoordinatorShard<Coordinator, L>;
 impl<L: StateLog> GroupShard<L> {
     /// Runs a request that changes the log, and waits until the change is committed.
     ///
-    /// A write that timed out may still succeed, so the client gets a retriable error.
+    /// A write that timed out may still succeed, so the client gets a retriable error. Also fails if
+    /// this node is not the active coordinator or rejects the request.
     pub async fn write(
         &self,
         request: impl FnOnce(&mut Coordinator, RequestId, &mut Effects) + Send,

@@ -104,22 +104,27 @@ impl<'a> Reader<'a> {
         Ok(taken.try_into().expect("exactly N bytes were taken"))
     }
 
+    /// Fails at the end of the record.
     pub fn i8(&mut self) -> Result<i8, RecordError> {
         self.array().map(i8::from_be_bytes)
     }
 
+    /// Big-endian. Fails if fewer than 2 bytes remain.
     pub fn i16(&mut self) -> Result<i16, RecordError> {
         self.array().map(i16::from_be_bytes)
     }
 
+    /// Big-endian. Fails if fewer than 4 bytes remain.
     pub fn i32(&mut self) -> Result<i32, RecordError> {
         self.array().map(i32::from_be_bytes)
     }
 
+    /// Big-endian. Fails if fewer than 8 bytes remain.
     pub fn i64(&mut self) -> Result<i64, RecordError> {
         self.array().map(i64::from_be_bytes)
     }
 
+    /// Reads a string with a 16-bit length; `None` for length -1. Fails if it is truncated or malformed.
     pub fn nullable_string(&mut self) -> Result<Option<String>, RecordError> {
         let len = self.i16()?;
         if len == -1 {
@@ -146,12 +151,14 @@ impl<'a> Reader<'a> {
         Err(RecordError::Length)
     }
 
+    /// Reads a string with a varint length. Fails if it is null, truncated or malformed.
     pub fn compact_string(&mut self) -> Result<String, RecordError> {
         let len = self.varint()?.checked_sub(1).ok_or(RecordError::Length)?;
         self.text(len as usize)
     }
 
-    /// Passes the number and the value of each tagged field to `read`.
+    /// Passes the number and the value of each tagged field to `read`. Fails if a field is truncated
+    /// or `read` fails.
     pub fn tags(
         &mut self,
         mut read: impl FnMut(u32, Reader<'a>) -> Result<(), RecordError>,
@@ -164,10 +171,12 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Reads a string with a 16-bit length. Fails if it is null, truncated or malformed.
     pub fn string(&mut self) -> Result<String, RecordError> {
         self.nullable_string()?.ok_or(RecordError::Length)
     }
 
+    /// Reads bytes with a 32-bit length. Fails if the length is negative or exceeds the record.
     pub fn bytes(&mut self) -> Result<&'a [u8], RecordError> {
         let len = usize::try_from(self.i32()?).map_err(|_| RecordError::Length)?;
         self.take(len)
@@ -180,13 +189,14 @@ impl<'a> Reader<'a> {
         self.checked_count(count, least)
     }
 
-    /// Like [`Reader::count`], for an array that may be null. Null counts as empty.
+    /// Like [`Reader::count`], for an array that may be null. Null counts as empty. Fails if the
+    /// record is too short.
     pub fn nullable_count(&mut self, least: usize) -> Result<usize, RecordError> {
         let count = usize::try_from(self.i32()?).unwrap_or(0);
         self.checked_count(count, least)
     }
 
-    /// Like [`Reader::count`], for a compact array. Null counts as empty.
+    /// Like [`Reader::count`], for a compact array. Null counts as empty. Fails if the record is too short.
     pub fn compact_count(&mut self, least: usize) -> Result<usize, RecordError> {
         let count = self.varint()?.saturating_sub(1) as usize;
         self.checked_count(count, least)

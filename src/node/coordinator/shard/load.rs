@@ -20,6 +20,7 @@ pub struct StandbyCoordinator<M> {
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
+    /// An empty coordinator, ready to replay the log from its start.
     pub fn standby(&self) -> StandbyCoordinator<M> {
         let offsets = self.log.offsets();
         StandbyCoordinator {
@@ -29,7 +30,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// Reads the committed records that were not read before.
+    /// Reads the committed records that were not read before. Fails if the log cannot be read or a
+    /// batch cannot be decoded.
     pub async fn read_on(&self, standby: &mut StandbyCoordinator<M>) -> Result<(), ResponseError> {
         while standby.next < self.log.offsets().high_watermark {
             let chunk = self.read(standby.next).await?;
@@ -47,6 +49,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     }
 
     /// Reads committed records without holding the lock. The caller takes the lock to apply them.
+    /// Fails if the log cannot be read at these offsets.
     pub async fn read_all(&self, offsets: Range<i64>) -> Result<Vec<Chunk>, ResponseError> {
         let mut chunks = Vec::new();
         let mut next = offsets.start;
@@ -77,7 +80,8 @@ pub struct Chunk {
     batches: Vec<Bytes>,
 }
 
-/// Applies markers, and the records of appends that reported an error but were stored.
+/// Applies markers, and the records of appends that reported an error but were stored. Fails if a
+/// batch cannot be decoded.
 pub fn catch_up(
     coordinator: &mut impl StateMachine,
     missed: &[Chunk],

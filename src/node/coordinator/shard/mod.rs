@@ -89,7 +89,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.log.transaction_guard(producer_id)
     }
 
-    /// Runs a request that gets its response at once.
+    /// Runs a request that gets its response at once. Fails if this node is not the coordinator or is
+    /// still loading the log.
     pub async fn execute<R>(
         &self,
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
@@ -100,7 +101,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 
     /// Runs a request whose response must include every earlier change. A coordinator whose process
     /// was paused may not know yet that another node has replaced it, so a majority has to confirm
-    /// its leadership first.
+    /// its leadership first. Fails without that confirmation, or while the log is loading.
     pub async fn execute_confirmed<R>(
         &self,
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
@@ -110,7 +111,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.with_active(|active| active.apply(request))
     }
 
-    /// Runs a request whose response may take up to `wait`. Returns `None` after that time.
+    /// Runs a request whose response may take up to `wait`. Returns `None` after that time. Fails if
+    /// this node is not the coordinator or is still loading the log.
     pub async fn submit(
         &self,
         wait: Duration,
@@ -126,7 +128,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// Runs maintenance work if this node leads the partition; otherwise does nothing.
+    /// Runs maintenance work. Returns `None` without running it if this node is not the active coordinator.
     pub fn run_maintenance<R>(
         &self,
         work: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R,

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn prometheus_gets_what_it_prefers() {
+    fn the_accept_header_weights_select_the_format() {
         let prometheus = "application/openmetrics-text;version=1.0.0,\
              application/openmetrics-text;version=0.0.1;q=0.75,text/plain;version=0.0.4;q=0.5,*/*;q=0.1";
         assert_eq!(asked(&[prometheus]), Format::OpenMetrics);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_is_classic() {
+    fn other_accept_headers_get_the_classic_format() {
         for accept in [
             &[][..],
             &["*/*"],

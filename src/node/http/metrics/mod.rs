@@ -21,6 +21,7 @@ use families::MetricFamilies;
 pub use components::{SearchLag, SearchLagReader};
 pub use format::Format;
 
+/// Renders all metrics of this node. Fails if the Prometheus encoder rejects a metric family.
 pub fn text(sources: &StatusSources, format: Format) -> prometheus::Result<String> {
     let status = sources.status();
     let mut families = MetricFamilies::default();

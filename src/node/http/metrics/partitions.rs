@@ -40,7 +40,12 @@ const GAUGES: [PartitionGauge; 5] = [
 pub fn add(families: &mut MetricFamilies, cluster: &Cluster, partitions: &[PartitionStatus]) {
     for (name, help, value) in GAUGES {
         let samples = partitions.iter();
-        let samples = samples.map(|it| (labels(&it.topic, it.partition), value(it) as f64));
+        let samples = samples.map(|status| {
+            (
+                labels(&status.topic, status.partition),
+                value(status) as f64,
+            )
+        });
         families.add_all(name, help, samples);
     }
     let roles = partitions.iter().flat_map(|partition| {

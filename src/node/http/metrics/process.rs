@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_began_before_now_and_holds_memory() {
+    fn the_process_reports_a_past_start_time_and_nonzero_memory() {
         let mut families = MetricFamilies::default();
         add(&mut families);
         let families = families.into_sorted();

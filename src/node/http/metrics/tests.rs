@@ -42,18 +42,18 @@ fn storage() -> StorageStats {
 }
 
 #[test]
-fn openmetrics_keeps_its_words() {
+fn openmetrics_output_matches_the_snapshot() {
     insta::assert_snapshot!(openmetrics::encode(&families()));
 }
 
 #[test]
-fn the_classic_format_keeps_its_words() {
+fn classic_output_matches_the_snapshot() {
     let text = TextEncoder::new().encode_to_string(&families()).unwrap();
     insta::assert_snapshot!(text);
 }
 
 #[test]
-fn both_formats_tell_the_same_numbers() {
+fn both_formats_report_the_same_values() {
     let numbers = |text: &str| {
         let mut numbers: Vec<String> = text
             .lines()
@@ -71,7 +71,7 @@ fn both_formats_tell_the_same_numbers() {
 }
 
 #[test]
-fn every_api_has_its_latencies() {
+fn every_api_has_latency_metrics() {
     let mut families = MetricFamilies::default();
     add_requests(&mut families, &BrokerStats::default());
     let text = openmetrics::encode(&families.into_sorted());
@@ -85,7 +85,7 @@ fn every_api_has_its_latencies() {
 }
 
 #[test]
-fn search_has_a_family_only_where_it_has_partitions() {
+fn search_metrics_exist_only_with_indexed_partitions() {
     let mut families = MetricFamilies::default();
     add_search(&mut families, Vec::new());
     assert_eq!(families.into_sorted(), []);

@@ -78,7 +78,7 @@ impl VoterView<'_> {
         if voter == self.me {
             // The leader has not sent a ping to this node yet. If it is up, its first ping is on
             // the way.
-            return self.peers.peers.get(&leader).is_some_and(|it| it.alive);
+            return self.peers.peers.get(&leader).is_some_and(|peer| peer.alive);
         }
         let reached = self.reached_by(voter);
         reached.is_none_or(|reached| reached.contains(&leader))
@@ -215,6 +215,7 @@ impl Campaign {
         self.decide_at.is_some() || now >= self.since + RETRY
     }
 
+    /// Records the last log position of a voter; `None` stands for an empty log.
     pub fn record(&mut self, from: NodeId, end: Option<LogPosition>) {
         self.log_ends.insert(from, end);
     }
@@ -264,6 +265,7 @@ impl Campaign {
         first.count() as u32
     }
 
+    /// Whether it is time for this node to campaign.
     pub fn due(&self, now: Instant) -> bool {
         self.due_at.is_some_and(|at| now >= at)
     }

@@ -49,19 +49,19 @@ fn end(term: u64, index: u64) -> LogPosition {
 }
 
 #[test]
-fn a_dead_leader_that_nobody_hears_is_replaced() {
+fn a_leader_that_no_voter_reaches_is_replaced() {
     let peers = table(&[(1, peer(false, &[1, 2, 3])), (3, peer(true, &[2, 3]))]);
     assert!(view(2, &peers, 1).may_campaign());
 }
 
 #[test]
-fn one_cut_edge_deposes_nobody() {
+fn one_cut_edge_does_not_depose_the_leader() {
     let peers = table(&[(1, peer(false, &[1, 3])), (3, peer(true, &[1, 2, 3]))]);
     assert!(!view(2, &peers, 1).may_campaign());
 }
 
 #[test]
-fn an_isolated_node_never_stands() {
+fn an_isolated_node_never_campaigns() {
     let peers = table(&[(1, peer(false, &[1, 3])), (3, peer(false, &[1, 3]))]);
     assert!(!view(2, &peers, 1).may_campaign());
     assert!(!view(2, &peers, 2).leader_serves());
@@ -111,7 +111,7 @@ impl Links {
 }
 
 #[test]
-fn of_all_sets_of_one_way_cuts_exactly_those_replace_a_leader_that_cannot_commit() {
+fn one_way_cuts_replace_the_leader_exactly_when_it_cannot_commit() {
     for links in Links::every_set() {
         for (leader, me) in VOTERS.iter().flat_map(|a| VOTERS.map(|b| (*a, b))) {
             let reached_by = |a: NodeId| {
@@ -135,13 +135,13 @@ fn a_leader_whose_first_ping_is_on_the_way_is_not_replaced() {
 }
 
 #[test]
-fn a_leader_that_says_it_hears_no_majority_is_replaced() {
+fn a_leader_that_reports_reaching_no_majority_is_replaced() {
     let peers = table(&[(1, peer(true, &[1])), (3, peer(true, &[1, 2, 3]))]);
     assert!(view(2, &peers, 1).may_campaign());
 }
 
 #[test]
-fn a_restarted_leader_is_replaced_though_it_is_heard() {
+fn a_restarted_leader_is_replaced_although_it_is_reachable() {
     let peers = table(&[(1, peer(true, &[1, 2, 3])), (3, peer(true, &[1, 2, 3]))]);
     let restarted = VoterView {
         me: NodeId(2),
@@ -154,7 +154,7 @@ fn a_restarted_leader_is_replaced_though_it_is_heard() {
 }
 
 #[test]
-fn the_longest_log_stands_at_once_and_the_others_leave_it_to_stand() {
+fn the_voter_with_the_longest_log_campaigns_at_once_and_the_others_wait() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let mut shorter = opened(now);
@@ -172,7 +172,7 @@ fn the_longest_log_stands_at_once_and_the_others_leave_it_to_stand() {
 }
 
 #[test]
-fn an_election_under_way_is_given_time_once() {
+fn a_node_backs_off_once_for_an_election_in_progress() {
     let now = Instant::now();
     let mut campaign = opened(now);
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
@@ -224,7 +224,7 @@ fn each_further_campaign_waits_longer_up_to_a_limit() {
 }
 
 #[test]
-fn the_pauses_start_anew_when_a_voter_returns() {
+fn the_campaign_backoff_resets_when_a_voter_returns() {
     let now = Instant::now();
     let without = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let with = table(&[(1, peer(true, &[1, 2, 3])), (3, peer(true, &[1, 2, 3]))]);
@@ -253,7 +253,7 @@ fn each_election_of_another_node_is_given_more_time() {
 }
 
 #[test]
-fn equal_logs_are_ordered_by_replica() {
+fn replica_order_breaks_ties_between_equal_logs() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (2, peer(true, &[2, 3]))]);
     let mut second = opened(now);
@@ -278,7 +278,7 @@ fn an_earlier_replica_that_is_late_to_notice_campaigns_first() {
 }
 
 #[test]
-fn silence_of_the_others_is_not_waited_for_longer_than_the_exchange() {
+fn a_node_campaigns_without_missing_log_positions_after_the_timeout() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let mut campaign = opened(now);

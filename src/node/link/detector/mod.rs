@@ -238,7 +238,7 @@ impl Detector {
         self.lateness.current.max(self.lateness.previous)
     }
 
-    /// When the peer's last ping or HELLO arrived.
+    /// When the peer's last ping or HELLO arrived. `None` before the first, or for an unknown peer.
     pub fn last_ping_at(&self, peer: NodeId) -> Option<Instant> {
         self.peers.get(&peer)?.last_ping_at
     }

@@ -84,7 +84,7 @@ impl Bench {
 }
 
 #[test]
-fn nobody_is_dead_before_dead_after_and_nobody_is_heard() {
+fn a_peer_that_never_pinged_is_up_until_the_ping_timeout() {
     let mut bench = Bench::new();
     bench.run(249);
     assert!(bench.state().alive);
@@ -121,7 +121,7 @@ fn both_nodes_use_the_same_timeout() {
 }
 
 #[test]
-fn delays_are_reported_for_a_while_but_not_a_pause() {
+fn timer_delays_are_reported_temporarily_and_long_pauses_are_ignored() {
     let mut bench = Bench::linked();
     let mut delay = |ms| {
         bench.now = bench.detector.next_wake + Duration::from_millis(ms);
@@ -136,7 +136,7 @@ fn delays_are_reported_for_a_while_but_not_a_pause() {
 }
 
 #[test]
-fn a_refused_first_attempt_proves_nothing() {
+fn a_refused_first_dial_does_not_mark_the_peer_down() {
     let mut bench = Bench::new();
     assert!(bench.ended().publish, "the reason is news");
     assert!(!bench.ended().publish, "the same reason is not");
@@ -145,7 +145,7 @@ fn a_refused_first_attempt_proves_nothing() {
 }
 
 #[test]
-fn linked_needs_both_streams() {
+fn a_peer_is_linked_only_with_streams_in_both_directions() {
     let mut bench = Bench::new();
     bench.on(PeerEvent::Dialed { boot: BOOT });
     assert!(!bench.state().linked);
@@ -159,7 +159,7 @@ fn linked_needs_both_streams() {
 }
 
 #[test]
-fn a_hello_asks_for_a_dial_back_and_makes_the_peer_heard() {
+fn a_hello_triggers_a_dial_back_and_counts_as_a_ping() {
     let mut bench = Bench::new();
     let effects = bench.on(PeerEvent::Accepted { boot: BOOT });
     assert!(effects.redial && effects.ping);
@@ -167,7 +167,7 @@ fn a_hello_asks_for_a_dial_back_and_makes_the_peer_heard() {
 }
 
 #[test]
-fn pings_keep_alive_and_publish_only_changes() {
+fn pings_keep_a_peer_up_and_only_changes_are_published() {
     let mut bench = Bench::linked();
     for _ in 0..20 {
         bench.run(200);
@@ -179,7 +179,7 @@ fn pings_keep_alive_and_publish_only_changes() {
 }
 
 #[test]
-fn one_way_silence_is_death_though_the_streams_stand() {
+fn missing_pings_mark_a_peer_down_despite_open_streams() {
     let mut bench = Bench::linked();
     bench.run(249);
     assert!(bench.state().alive);
@@ -193,7 +193,7 @@ fn one_way_silence_is_death_though_the_streams_stand() {
 }
 
 #[test]
-fn the_deadline_is_an_appointment_of_its_own() {
+fn a_peer_is_marked_down_exactly_at_its_ping_timeout() {
     let mut bench = Bench::linked();
     bench.run(30);
     bench.ping(&[2, 3]);
@@ -204,7 +204,7 @@ fn the_deadline_is_an_appointment_of_its_own() {
 }
 
 #[test]
-fn a_lost_link_and_a_refused_attempt_are_death_at_once() {
+fn a_lost_link_and_a_refused_dial_mark_the_peer_down_at_once() {
     let mut bench = Bench::linked();
     assert!(bench.lost().ping);
     bench.on(PeerEvent::AcceptedLost);
@@ -218,7 +218,7 @@ fn a_lost_link_and_a_refused_attempt_are_death_at_once() {
 }
 
 #[test]
-fn an_attempt_that_began_before_the_loss_proves_nothing() {
+fn a_dial_begun_before_the_link_was_lost_does_not_mark_the_peer_down() {
     let mut bench = Bench::linked();
     let began = bench.now;
     bench.run(5);
@@ -232,7 +232,7 @@ fn an_attempt_that_began_before_the_loss_proves_nothing() {
 }
 
 #[test]
-fn a_peer_whose_own_stream_stands_is_not_proven_dead() {
+fn a_failed_dial_does_not_mark_a_peer_with_an_open_inbound_stream_down() {
     let mut bench = Bench::linked();
     bench.lost();
     bench.ended();
@@ -244,7 +244,7 @@ fn a_peer_whose_own_stream_stands_is_not_proven_dead() {
 }
 
 #[test]
-fn an_attempt_without_an_answer_proves_nothing() {
+fn an_unanswered_dial_does_not_mark_the_peer_down() {
     let mut bench = Bench::linked();
     bench.lost();
     bench.on(PeerEvent::AcceptedLost);
@@ -254,7 +254,7 @@ fn an_attempt_without_an_answer_proves_nothing() {
 }
 
 #[test]
-fn only_its_own_inbound_loss_starts_the_proof_too() {
+fn a_failed_dial_also_marks_the_peer_down_if_the_inbound_stream_was_lost_first() {
     let mut bench = Bench::linked();
     let effects = bench.on(PeerEvent::AcceptedLost);
     assert!(
@@ -268,7 +268,7 @@ fn only_its_own_inbound_loss_starts_the_proof_too() {
 }
 
 #[test]
-fn a_lost_link_and_a_hello_of_a_new_boot_is_a_restart() {
+fn a_hello_with_a_new_boot_id_after_a_lost_link_counts_as_a_restart() {
     let mut bench = Bench::linked();
     bench.on(PeerEvent::Pinged {
         boot: BOOT,
@@ -294,7 +294,7 @@ fn a_lost_link_and_a_hello_of_a_new_boot_is_a_restart() {
 }
 
 #[test]
-fn a_dead_peer_that_restarts_is_alive_with_its_hello() {
+fn a_restarted_peer_is_up_after_its_hello() {
     let mut bench = Bench::linked();
     bench.lost();
     bench.on(PeerEvent::AcceptedLost);
@@ -315,7 +315,7 @@ fn a_replaced_stream_does_not_unlink() {
 }
 
 #[test]
-fn own_lateness_is_granted_to_the_peers() {
+fn a_late_local_timer_extends_the_ping_timeouts() {
     let mut bench = Bench::linked();
     bench.run(200);
     bench.now += Duration::from_secs(10);
@@ -329,7 +329,7 @@ fn own_lateness_is_granted_to_the_peers() {
 }
 
 #[test]
-fn lateness_never_grants_more_than_dead_after() {
+fn a_late_timer_extends_a_deadline_by_at_most_one_ping_timeout() {
     let mut bench = Bench::linked();
     bench.now += Duration::from_secs(10);
     bench.ping(&[2, 3]);
@@ -341,7 +341,7 @@ fn lateness_never_grants_more_than_dead_after() {
 }
 
 #[test]
-fn a_timers_grain_is_not_lateness() {
+fn timer_granularity_does_not_count_as_a_delay() {
     let mut bench = Bench::linked();
     while bench.state().alive {
         bench.now = bench.detector.next_wake + Duration::from_millis(2);
@@ -352,7 +352,7 @@ fn a_timers_grain_is_not_lateness() {
 }
 
 #[test]
-fn a_ping_shortly_before_ours_are_due_sends_them_in_step() {
+fn an_incoming_ping_triggers_outgoing_pings_that_are_almost_due() {
     let mut bench = Bench::linked();
     bench.run(20);
     assert!(!bench.ping(&[2, 3]).ping, "ours went out just now");
@@ -365,7 +365,7 @@ fn a_ping_shortly_before_ours_are_due_sends_them_in_step() {
 }
 
 #[test]
-fn peers_are_judged_apart() {
+fn peers_are_tracked_independently() {
     let mut bench = Bench::linked();
     bench.run(200);
     bench.ping(&[2, 3]);
@@ -376,7 +376,7 @@ fn peers_are_judged_apart() {
 }
 
 #[test]
-fn a_stranger_changes_nothing() {
+fn events_of_an_unknown_node_are_ignored() {
     let mut bench = Bench::new();
     let event = PeerEvent::Accepted { boot: BOOT };
     let effects = bench.detector.on(NodeId(9), bench.now, event);

@@ -22,7 +22,7 @@ async fn calls_go_both_ways_on_both_channels() {
 }
 
 #[tokio::test]
-async fn a_refusal_comes_in_the_peers_words() {
+async fn the_caller_receives_the_peers_error() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let answer = nodes[0].call(2, Channel::Control, b"refuse").await;
@@ -31,7 +31,7 @@ async fn a_refusal_comes_in_the_peers_words() {
 }
 
 #[tokio::test]
-async fn casts_arrive_with_their_group_in_order() {
+async fn one_way_messages_arrive_in_order_with_their_group() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     for number in 0..100_u32 {
@@ -86,7 +86,7 @@ async fn requests_of_a_group_keep_their_order_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_payload_passes_and_a_too_large_one_is_refused_here() {
+async fn a_large_payload_is_sent_and_an_oversized_one_is_rejected_by_the_sender() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let large = vec![3; 40 << 20];
@@ -122,7 +122,7 @@ async fn a_call_without_an_answer_times_out() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_no_peer_is_down() {
+async fn an_unknown_node_is_reported_as_down() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     for stranger in [1, 9] {

@@ -35,7 +35,7 @@ async fn another_cluster_is_refused_with_both_ids() {
 }
 
 #[tokio::test]
-async fn another_secret_is_refused_without_an_echo() {
+async fn a_wrong_secret_is_rejected_without_being_echoed() {
     let reason = refusal(|spec| spec.secret = "feed".repeat(16)).await;
     assert_eq!(
         reason,
@@ -53,7 +53,7 @@ async fn a_node_behind_the_wrong_address_is_refused_with_both_ids() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_in_no_spec_is_refused() {
+async fn a_node_outside_the_cluster_spec_is_rejected() {
     let reason = refusal(|spec| spec.node = NodeId(5)).await;
     assert_eq!(reason, "node-5 is not a peer of node-1");
 }
@@ -87,29 +87,29 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
 
 #[tokio::test]
-async fn http_1_is_closed() {
+async fn an_http_1_connection_is_closed() {
     assert!(closes(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").await);
 }
 
 #[tokio::test]
-async fn tls_is_closed() {
+async fn a_tls_connection_is_closed() {
     let hello = [&[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3][..], &[0x5a; 512]].concat();
     assert!(closes(&hello).await);
 }
 
 #[tokio::test]
-async fn garbage_is_closed() {
+async fn a_connection_that_sends_garbage_is_closed() {
     assert!(closes(&vec![0xff; 65_536]).await);
 }
 
 #[tokio::test]
-async fn a_huge_frame_is_closed() {
+async fn a_connection_that_sends_an_oversized_frame_is_closed() {
     let huge = [PREFACE, SETTINGS, &[0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1]].concat();
     assert!(closes(&huge).await);
 }
 
 #[tokio::test]
-async fn silence_is_closed() {
+async fn a_connection_that_sends_nothing_is_closed() {
     assert!(closes(b"").await);
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_node_is_dead_to_the_others_and_its_calls_break() {
+async fn a_closed_node_is_marked_down_and_its_calls_fail() {
     let plan = Plan::new(3);
     let nodes = plan.start_all().await;
     let (pending, ()) = tokio::join!(nodes[0].call(3, Channel::Control, b"hang"), async {
@@ -67,7 +67,7 @@ async fn a_restarted_node_has_a_new_boot_and_is_linked_again() {
 }
 
 #[tokio::test]
-async fn a_lonely_node_says_why_it_is_not_linked() {
+async fn a_node_reports_why_a_peer_is_not_linked() {
     let plan = Plan::new(2);
     let node = plan.start(1, 1).await;
     assert_eq!(node.links.peers_and_silence()[0].2, None);
@@ -82,7 +82,7 @@ async fn a_lonely_node_says_why_it_is_not_linked() {
 }
 
 #[tokio::test]
-async fn a_heard_peer_is_heard_often() {
+async fn a_linked_peer_has_a_recent_ping() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let heard = nodes[0].links.peers_and_silence()[0].2.unwrap();

@@ -89,7 +89,7 @@ async fn pair() -> (Plan, [Relay; 2], Vec<Node>) {
 }
 
 #[tokio::test]
-async fn a_link_through_relays_carries_calls_on_both_lanes() {
+async fn a_link_through_relays_carries_calls_on_both_channels() {
     let (_plan, _relays, nodes) = pair().await;
     for channel in [Channel::Control, Channel::Bulk] {
         assert_eq!(nodes[0].call(2, channel, b"hi").await.unwrap(), "node-1:hi");
@@ -98,7 +98,7 @@ async fn a_link_through_relays_carries_calls_on_both_lanes() {
 }
 
 #[tokio::test]
-async fn one_way_silence_is_noticed_by_the_deaf_side_and_told_to_the_other() {
+async fn a_one_way_cut_is_detected_by_the_receiver_and_reported_to_the_sender() {
     let (_plan, relays, nodes) = pair().await;
     let (one, two) = (NodeId(1), NodeId(2));
     // Drop every byte from node 1 to node 2, on both connections.
@@ -132,7 +132,7 @@ async fn one_way_silence_is_noticed_by_the_deaf_side_and_told_to_the_other() {
 }
 
 #[tokio::test]
-async fn a_dead_node_behind_a_relay_is_dead_at_once() {
+async fn a_stopped_node_behind_a_relay_is_marked_down_at_once() {
     let (_plan, _relays, nodes) = pair().await;
     let two = NodeId(2);
     nodes[1].links.close().await;
@@ -143,7 +143,7 @@ async fn a_dead_node_behind_a_relay_is_dead_at_once() {
 }
 
 #[tokio::test]
-async fn a_peer_that_accepts_and_says_nothing_is_dead_by_silence() {
+async fn a_peer_that_accepts_but_never_responds_is_marked_down_by_timeout() {
     let mute = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let plan = Plan::new(2);
     let mut spec = plan.spec(1);

@@ -87,7 +87,7 @@ fn request() -> Frame {
 }
 
 #[tokio::test]
-async fn a_lawful_request_by_hand_is_answered() {
+async fn a_valid_hand_built_request_gets_a_response() {
     let mut rude = RawPeer::new().await;
     let mut answers = rude
         .send_frames(Channel::Control, vec![request()])
@@ -98,7 +98,7 @@ async fn a_lawful_request_by_hand_is_answered() {
 }
 
 #[tokio::test]
-async fn an_unknown_service_gets_cut_off() {
+async fn an_unknown_service_closes_the_connection() {
     let mut frame = request();
     frame.method = 99;
     assert!(
@@ -110,7 +110,7 @@ async fn an_unknown_service_gets_cut_off() {
 }
 
 #[tokio::test]
-async fn an_unknown_kind_gets_cut_off() {
+async fn an_unknown_frame_kind_closes_the_connection() {
     let mut frame = request();
     frame.kind = 99;
     assert!(
@@ -122,7 +122,7 @@ async fn an_unknown_kind_gets_cut_off() {
 }
 
 #[tokio::test]
-async fn an_answer_that_nobody_asked_for_gets_cut_off() {
+async fn an_unsolicited_response_closes_the_connection() {
     let frame = frame::reply(1, Bytes::new());
     assert!(
         RawPeer::new()
@@ -133,7 +133,7 @@ async fn an_answer_that_nobody_asked_for_gets_cut_off() {
 }
 
 #[tokio::test]
-async fn a_message_above_the_limit_gets_cut_off() {
+async fn an_oversized_message_closes_the_connection() {
     let large = Frame {
         kind: Kind::OneWay as i32,
         payload: Bytes::from(vec![0; frame::MAX_MESSAGE_BYTES + 1]),
@@ -148,7 +148,7 @@ async fn a_message_above_the_limit_gets_cut_off() {
 }
 
 #[tokio::test]
-async fn a_call_without_a_hello_is_refused_in_words() {
+async fn a_call_without_a_hello_is_rejected_with_a_reason() {
     let mut rude = RawPeer::new().await;
     let nothing = Request::new(tokio_stream::pending::<Batch>());
     let status = rude.client.link(nothing).await.unwrap_err();
@@ -157,7 +157,7 @@ async fn a_call_without_a_hello_is_refused_in_words() {
 }
 
 #[tokio::test]
-async fn a_connection_says_hello_once_and_ends_with_its_stream() {
+async fn a_connection_allows_one_hello_and_closes_with_its_stream() {
     let mut rude = RawPeer::new().await;
     let mut request = Request::new(tokio_stream::empty::<Batch>());
     let metadata = request.metadata_mut();
@@ -169,7 +169,7 @@ async fn a_connection_says_hello_once_and_ends_with_its_stream() {
 }
 
 #[tokio::test]
-async fn a_newer_attempt_replaces_and_an_older_one_is_refused() {
+async fn a_newer_dial_replaces_the_stream_and_an_older_one_is_rejected() {
     let plan = Plan::new(2);
     let link = PeerLink::new(plan.spec(1).peers[0].clone());
     let hello = |boot, attempt| super::super::hello::PeerHello {

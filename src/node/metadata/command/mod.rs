@@ -122,7 +122,9 @@ impl Command {
                 topic,
                 partition,
                 node,
-            } => change_partition(image, topic, partition, |it| it.initializer = node),
+            } => change_partition(image, topic, partition, |partition| {
+                partition.initializer = node
+            }),
             Self::Move {
                 topic,
                 partition,

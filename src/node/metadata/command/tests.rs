@@ -32,7 +32,7 @@ fn create_topic(image: &mut MetadataImage, topic: TopicImage) -> MetadataOutcome
 }
 
 #[test]
-fn a_name_is_given_once_and_free_after_deletion() {
+fn a_topic_name_is_unique_and_reusable_after_deletion() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 2);
     assert_eq!(
@@ -53,7 +53,7 @@ fn a_name_is_given_once_and_free_after_deletion() {
 }
 
 #[test]
-fn a_topic_knows_which_producers_are_younger() {
+fn a_topic_records_the_next_producer_id_at_its_creation() {
     let mut image = MetadataImage::default();
     Command::AllocateProducerIds.apply(&mut image, 7);
     assert_eq!(
@@ -142,7 +142,7 @@ fn producer_id_blocks_never_overlap() {
 }
 
 #[test]
-fn a_move_ends_only_with_its_newest_target_and_cannot_be_cancelled_afterwards() {
+fn a_move_ends_only_with_its_newest_target_and_cannot_be_canceled_afterward() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 1);
     let (topic, partition) = (orders.id, 0);

@@ -72,7 +72,7 @@ impl Compaction {
         }
     }
 
-    /// Runs every second. `term` is set while this replica accepts appends; it then leads.
+    /// Drives compaction; called every second. `term` is set while this replica leads and accepts appends.
     pub fn tick(&mut self, configs: &TopicConfigs<'_>, term: Option<u64>, stable: i64) {
         self.release_entries();
         if self.is_running() {
@@ -91,6 +91,7 @@ impl Compaction {
         }
     }
 
+    /// Whether a compaction pass is queued or running. Schedules a retry if the last one has failed.
     pub fn is_running(&mut self) -> bool {
         match self.running.as_ref().map(|job| job.result()) {
             None => return false,

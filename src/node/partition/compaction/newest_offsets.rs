@@ -17,6 +17,7 @@ pub struct NewestOffsets {
 }
 
 impl NewestOffsets {
+    /// Stores the record's offset as the newest one of its key.
     pub fn note(&mut self, record: KeyedRecord<'_>) {
         if let Some(key) = record.key {
             let key = self.hash(key);

@@ -35,6 +35,7 @@ fn progress(log: &GroupLog) -> (i64, i64) {
     (upto.max(log.log_start()), tombstones_upto)
 }
 
+/// Compacts the log as far as its plan says. Fails if a segment cannot be read or written.
 pub fn run(log: &GroupLog, producers: &SharedProducers, segment_bytes: u64) -> io::Result<()> {
     while is_due(log) {
         run_round(log, producers, segment_bytes)?;

@@ -19,7 +19,7 @@ use crate::protocol::records::{self, BatchBuilder, BatchHeader, Marker, Transact
 const NOW: i64 = 1_000_000;
 
 #[test]
-fn tombstones_stay_for_their_time() {
+fn tombstones_are_kept_for_their_retention_time() {
     let plan = advance(CompactionPlan::default(), 10, NOW, 500);
     assert_eq!((plan.tombstones_upto, plan.next_tombstones_upto), (0, 10));
     let early = advance(plan, 20, NOW + 499, 500);
@@ -35,7 +35,7 @@ fn tombstones_stay_for_their_time() {
 }
 
 #[test]
-fn an_age_begins_again_with_each_value() {
+fn the_age_resets_when_the_tracked_value_changes() {
     let mut field = None;
     assert_eq!(age(&mut field, Some(5), 100), 0);
     assert_eq!(age(&mut field, Some(5), 130), 30);
@@ -196,7 +196,7 @@ fn the_last_record_of_each_key_stays() {
 }
 
 #[test]
-fn a_tombstone_goes_after_the_records_that_it_deletes() {
+fn a_tombstone_is_removed_after_the_records_that_it_deletes() {
     let dir = tempfile::tempdir().unwrap();
     let (_storage, mut replica) = Replica::open(dir.path());
     replica.append(plain(&[("a", Some("1")), ("b", Some("1"))]));

@@ -27,6 +27,7 @@ pub struct CompactionJob {
 pub struct JobState(OnceLock<io::Result<()>>);
 
 impl JobState {
+    /// `None` until the compaction pass has finished.
     pub fn result(&self) -> Option<&io::Result<()>> {
         self.0.get()
     }

@@ -131,9 +131,10 @@ impl Default for ProducerTable {
 }
 
 impl ProducerTable {
-    /// Checks the sequence of a batch before it is appended. `in_flight` has the keys of the
-    /// batches that are proposed but not applied yet, oldest first. Producers with ids below
-    /// `forgotten` may have written records that were deleted.
+    /// Checks the sequence of a batch before it is appended. `in_flight` has the keys of the batches
+    /// that are proposed but not applied yet, oldest first. Producers with ids below `forgotten` may
+    /// have written records that were deleted. Fails if the producer epoch is stale or the sequence
+    /// number is out of order.
     pub fn check<'a>(
         &self,
         key: &BatchKey,
@@ -301,6 +302,7 @@ impl ProducerTable {
         }
     }
 
+    /// Reads the output of [`Self::encode_idle_times`]. Fails if it is truncated.
     pub fn decode_idle_times(&mut self, bytes: &mut Bytes) -> io::Result<()> {
         for producer in self.by_id.values_mut() {
             producer.idle_since = bytes.try_get_i64()?;
@@ -308,7 +310,7 @@ impl ProducerTable {
         Ok(())
     }
 
-    /// Decodes a table, which may have been written by an older version.
+    /// Decodes a table, which may have been written by an older version. Fails if the bytes are truncated.
     pub fn decode(bytes: &mut Bytes) -> io::Result<Self> {
         let count = bytes.try_get_u32()?;
         let mut by_id = BTreeMap::new();

@@ -35,7 +35,7 @@ fn a_retry_gets_the_originals_offset() {
 }
 
 #[test]
-fn only_the_next_sequence_is_fresh() {
+fn only_the_next_sequence_number_is_accepted_as_new() {
     let producers = noted(&[(0, 4)]);
     assert_eq!(check(&producers, &key(5, 5)), Ok(SequenceCheck::Fresh));
     let gap = check(&producers, &key(6, 6));
@@ -43,7 +43,7 @@ fn only_the_next_sequence_is_fresh() {
 }
 
 #[test]
-fn what_is_in_flight_counts_as_appended() {
+fn in_flight_batches_count_in_the_sequence_check() {
     let producers = noted(&[(0, 4)]);
     let flying = [key(5, 9)];
     assert_eq!(
@@ -67,7 +67,7 @@ fn an_unknown_producer_begins_at_zero_unless_it_may_be_forgotten() {
 }
 
 #[test]
-fn a_known_producer_leaves_no_gap_however_old_it_is() {
+fn a_sequence_gap_is_rejected_for_a_known_producer_of_any_age() {
     let producers = noted(&[(50, 54)]);
     let check = |key, flying: &[BatchKey]| producers.check(&key, flying.iter(), 8);
     assert_eq!(check(key(50, 54), &[]), Ok(SequenceCheck::Duplicate(150)));
@@ -80,7 +80,7 @@ fn a_known_producer_leaves_no_gap_however_old_it_is() {
 }
 
 #[test]
-fn epochs_fence_and_start_over() {
+fn a_new_epoch_fences_the_old_one_and_restarts_the_sequence() {
     let producers = noted(&[(0, 4)]);
     let newer = BatchKey {
         epoch: 1,
@@ -113,7 +113,7 @@ fn sequences_wrap() {
 }
 
 #[test]
-fn only_the_last_five_are_remembered() {
+fn only_the_last_five_batches_are_deduplicated() {
     let producers = noted(&[(0, 0), (1, 1), (2, 2), (3, 3), (4, 4), (5, 5)]);
     let old = check(&producers, &key(0, 0));
     assert_eq!(old, Err(ResponseError::DuplicateSequenceNumber));
@@ -193,7 +193,7 @@ fn a_table_of_an_older_version_gets_the_time_of_the_next_clock_entry() {
 }
 
 #[test]
-fn the_table_survives_its_bytes() {
+fn the_producer_table_round_trips() {
     let mut producers = noted(&[(0, 4), (5, 9)]);
     producers.set_time(DAY);
     producers.note(&key(10, 10), 110);

@@ -240,7 +240,8 @@ impl Proposer {
         if key.is_some() || marker.is_some() {
             let in_flight = self.in_flight.iter_mut().flatten();
             let mut pending = in_flight.chain(&mut entry.batches);
-            if let Some(original) = pending.find(|it| (it.key, it.marker) == (key, marker)) {
+            if let Some(original) = pending.find(|batch| (batch.key, batch.marker) == (key, marker))
+            {
                 original.waiting.push((append.reply, append.acks));
                 return;
             }

@@ -20,6 +20,7 @@ impl Proposer {
         planted_bugs::planted(Bug::AckWhenDeposed) && self.last_rejection.is_recent()
     }
 
+    /// For planted bugs: acknowledges all in-flight batches before they are committed.
     pub(super) fn ack_in_flight(&mut self) {
         let mut in_flight = std::mem::take(&mut self.in_flight);
         for (batches, base) in in_flight.iter_mut().zip(self.predictor.bases()) {
@@ -28,6 +29,7 @@ impl Proposer {
         self.in_flight = in_flight;
     }
 
+    /// For planted bugs: acknowledges a batch without appending it.
     pub(super) fn ack_and_drop(&mut self, append: AppendRequest) {
         let records = i64::from(append.header.last_offset_delta) + 1;
         let base = self.predictor.predict_dropped(self.log_end(), records);

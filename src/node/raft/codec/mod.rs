@@ -24,11 +24,13 @@ const MESSAGE_BYTES: usize = 128;
 /// Buffer size per entry, without the entry's data.
 const ENTRY_BYTES: usize = 64;
 
+/// Encodes a request, prefixed with the member id of its recipient.
 pub fn encode_for(to: MemberId, request: &impl Serialize) -> Bytes {
     encode_with_data(to, request, &[])
 }
 
 /// Removes the member id from the front of a request. The functions that decode expect the rest.
+/// Fails if the request is shorter than 8 bytes.
 pub fn take_member(request: &mut Bytes) -> io::Result<MemberId> {
     Ok(MemberId(request.try_get_u64()?))
 }
@@ -45,7 +47,7 @@ fn encode_with_data(to: MemberId, message: &impl Serialize, data: &[&Bytes]) -> 
     out.freeze()
 }
 
-/// Decodes a message without data.
+/// Decodes a message without data. Fails if the message is malformed, truncated or followed by extra bytes.
 pub fn decode<T: DeserializeOwned>(mut bytes: Bytes) -> io::Result<T> {
     let message = take_message(&mut bytes)?;
     check_end(&bytes)?;
@@ -64,11 +66,13 @@ fn check_end(rest: &Bytes) -> io::Result<()> {
     }
 }
 
+/// Writes bytes with a 32-bit length prefix.
 pub fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_u32(u32::try_from(bytes.len()).expect("a payload fits in a frame"));
     out.put_slice(bytes);
 }
 
+/// Reads bytes with a 32-bit length prefix, without copying. Fails if they are truncated.
 pub fn take_bytes(from: &mut Bytes) -> io::Result<Bytes> {
     let length = from.try_get_u32()? as usize;
     if length > from.len() {
@@ -90,6 +94,7 @@ pub fn encode_append(to: MemberId, request: &AppendEntriesRequest<TypeConfig>) -
     encode_with_data(to, request, &data.collect::<Vec<_>>())
 }
 
+/// Fails if the message is malformed, truncated or followed by extra bytes.
 pub fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest<TypeConfig>> {
     let mut request: AppendEntriesRequest<TypeConfig> = take_message(&mut bytes)?;
     for entry in &mut request.entries {
@@ -106,6 +111,7 @@ pub fn encode_snapshot(to: MemberId, vote: &Vote, meta: &SnapshotMeta, data: &By
     encode_with_data(to, &(vote, meta), &[data])
 }
 
+/// Fails if the message is malformed, truncated or followed by extra bytes.
 pub fn decode_snapshot(mut bytes: Bytes) -> io::Result<(Vote, SnapshotMeta, Bytes)> {
     let (vote, meta) = take_message(&mut bytes)?;
     let data = take_bytes(&mut bytes)?;

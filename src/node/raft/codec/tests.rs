@@ -113,14 +113,14 @@ fn survives<T: Serialize + DeserializeOwned + Debug + PartialEq>(message: &T) {
 
 proptest! {
     #[test]
-    fn appends_survive_their_bytes(request in append(), response in append_answer()) {
+    fn append_messages_round_trip(request in append(), response in append_answer()) {
         let read = decode_append(append_body(&request)).unwrap();
         prop_assert_eq!(format!("{read:?}"), format!("{request:?}"));
         survives(&response);
     }
 
     #[test]
-    fn votes_survive_their_bytes(vote in vote(), last in log_id(), flag: bool, to: u64) {
+    fn vote_messages_round_trip(vote in vote(), last in log_id(), flag: bool, to: u64) {
         let mut request = VoteRequest::<TypeConfig>::new(vote, last);
         request.leadership_transfer = flag;
         survives(&request);
@@ -129,14 +129,14 @@ proptest! {
     }
 
     #[test]
-    fn snapshots_survive_their_bytes(vote in vote(), meta in snapshot_meta(), data in data()) {
+    fn snapshot_messages_round_trip(vote in vote(), meta in snapshot_meta(), data in data()) {
         let bytes = snapshot_body(&vote, &meta, &data);
         prop_assert_eq!(decode_snapshot(bytes).unwrap(), (vote, meta, data));
         survives(&SnapshotResponse::<TypeConfig>::new(vote));
     }
 
     #[test]
-    fn other_bytes_are_refused(bytes in prop_oneof![random_bytes(), damaged_bytes()]) {
+    fn invalid_bytes_are_rejected(bytes in prop_oneof![random_bytes(), damaged_bytes()]) {
         read(&bytes, decode_append, append_body);
         read(&bytes, decode_snapshot, |(vote, meta, data)| snapshot_body(vote, meta, data));
         read::<AppendEntriesResponse<TypeConfig>>(&bytes, decode, encode);
@@ -154,7 +154,7 @@ proptest! {
     }
 
     #[test]
-    fn memory_for_entries_follows_the_input(request in append()) {
+    fn memory_for_decoded_entries_is_bounded_by_the_input_size(request in append()) {
         let bytes = append_body(&request);
         let entries = decode_append(bytes.clone()).unwrap().entries;
         // A vector starts with four places and doubles; an entry has at least 17 bytes.
@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn entries_are_slices_of_the_message(request in append()) {
+    fn entries_are_decoded_without_copying(request in append()) {
         let bytes = append_body(&request);
         let message = bytes.as_ptr_range();
         for entry in decode_append(bytes.clone()).unwrap().entries {

@@ -34,8 +34,9 @@ enum CompactedRequest {
 type InstallResult = Result<SnapshotResponse<TypeConfig>, Box<dyn Error + Send + Sync>>;
 
 impl RaftGroup {
-    /// Installs a snapshot from the leader. Goes on if the connection to the leader ends, because a half
-    /// installed one would leave files, and could lack segments.
+    /// Installs a snapshot from the leader. Goes on if the connection to the leader ends, because a
+    /// half installed one would leave files, and could lack segments. Fails if the group is shutting
+    /// down, or the snapshot cannot be copied or stored.
     pub async fn install_in_task(
         self: &Arc<Self>,
         vote: Vote,
@@ -109,7 +110,8 @@ impl RaftGroup {
         answer.await.map_err(io::Error::other)
     }
 
-    /// Answers another replica that copies this replica's compacted segments.
+    /// Answers another replica that copies this replica's compacted segments. Fails if the request is
+    /// malformed or the segment cannot be read.
     pub async fn handle_compacted_request(&self, payload: Bytes) -> io::Result<Bytes> {
         let log = self.log.clone();
         match codec::decode(payload)? {

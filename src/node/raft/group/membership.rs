@@ -101,7 +101,7 @@ impl RaftGroup {
         self.me
     }
 
-    /// The members a moment ago. A change must be based on [`Self::committed_members`].
+    /// The members in openraft's metrics, which may lag. Base a change on [`Self::committed_members`].
     pub fn members(&self) -> Members {
         let metrics = self.raft.server_metrics();
         Members::of(&metrics.borrow_watched().membership_config)
@@ -113,7 +113,7 @@ impl RaftGroup {
         self.voter_on(self.me()) == Some(self.me)
     }
 
-    /// The voters of each configuration according to this replica's log. None right after the start.
+    /// The voters of each configuration according to this replica's log. Empty right after the start.
     pub fn configurations(&self) -> Vec<Vec<MemberId>> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -127,6 +127,7 @@ impl RaftGroup {
             .collect()
     }
 
+    /// The id of the voter or learner on `node`; `None` if the node has neither.
     pub(super) fn member_on(&self, node: NodeId) -> Option<MemberId> {
         let Members {
             voters, learners, ..
@@ -137,6 +138,7 @@ impl RaftGroup {
             .find(|member| member.node() == node)
     }
 
+    /// The id of the voter on `node`; `None` if the node has no voter.
     pub(super) fn voter_on(&self, node: NodeId) -> Option<MemberId> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -180,7 +182,7 @@ impl RaftGroup {
 
     /// Changes the members, if they are still `members` and this node still leads in `term`. Returns after
     /// the change is committed or has failed. The caller must not cancel this (see
-    /// [`RaftGroup::begin_call`]).
+    /// [`RaftGroup::begin_call`]). Fails if either condition no longer holds or the group has stopped.
     pub async fn change_members(
         &self,
         members: &Members,

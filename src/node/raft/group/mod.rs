@@ -134,6 +134,7 @@ impl Default for GroupEvents {
 }
 
 impl RaftGroup {
+    /// Fails if the newest snapshot cannot be restored or openraft does not start.
     pub async fn start(
         id: GroupId,
         members: GroupMembership,
@@ -204,7 +205,7 @@ impl RaftGroup {
         Arc::clone(&self.nodes.read().expect("no holder panics"))
     }
 
-    /// Called when metadata has changed.
+    /// Replaces the replica nodes after a metadata change.
     pub fn set_nodes(&self, nodes: ReplicaNodes) {
         *self.nodes.write().expect("no holder panics") = Arc::new(nodes);
     }
@@ -245,7 +246,8 @@ impl RaftGroup {
     }
 
     /// Proposes an entry in `term`. The order of the calls is the order in the log. The returned
-    /// future ends when the entry is applied or the proposal has failed.
+    /// future ends when the entry is applied or the proposal has failed. Fails with `NotLeader` if
+    /// this node does not lead in `term`, and with `Lost` if the outcome is unknown.
     pub async fn propose(
         &self,
         data: Bytes,
@@ -303,14 +305,15 @@ impl RaftGroup {
         (*open == AcceptsCalls::Yes).then_some(CallGuard { _held: open })
     }
 
-    /// The index that must be applied before a read, confirmed by a majority (ReadIndex).
+    /// The index that must be applied before a read, confirmed by a majority (ReadIndex). Fails with
+    /// `NotLeader` if leadership is not confirmed, and with `Lost` on a timeout or shutdown.
     pub async fn read_index(&self) -> Result<u64, WriteError> {
         let guard = self.begin_call().await.ok_or(WriteError::Lost)?;
         self.read_index_for(&guard).await
     }
 
-    /// [`RaftGroup::read_index`] for callers that already hold a guard. Taking a second guard can
-    /// deadlock.
+    /// [`RaftGroup::read_index`] for callers that already hold a guard. Taking a second guard can deadlock.
+    /// Fails with `NotLeader` if leadership is not confirmed, and with `Lost` on a timeout or shutdown.
     pub async fn read_index_for(&self, _guard: &CallGuard<'_>) -> Result<u64, WriteError> {
         let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         let read = tokio::time::timeout(RPC_TIMEOUT, read).await;
@@ -350,6 +353,7 @@ impl RaftGroup {
         committed.map_or(0, |id| id.index())
     }
 
+    /// The index of the last applied entry.
     pub fn applied(&self) -> u64 {
         let metrics = self.raft.data_metrics();
         let applied = metrics.borrow_watched().last_applied;

@@ -78,7 +78,7 @@ impl RaftGroup {
     /// Passes a vote request to openraft, which syncs a vote before it responds.
     ///
     /// Until then this node supports no campaign. Its own would wait behind the vote, begin in the
-    /// next term, and depose the leader that it has just voted for.
+    /// next term, and depose the leader that it has just voted for. Fails if openraft has stopped.
     pub async fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
@@ -106,6 +106,7 @@ impl RaftGroup {
         peers.peers.get(&node).filter(|_| reached)?.boot
     }
 
+    /// Responds whether this replica would vote for the candidate. Fails if the request is malformed.
     pub fn handle_pre_vote(&self, request: Bytes) -> io::Result<Bytes> {
         let (candidate, end): (u64, Option<LogPosition>) = codec::decode(request)?;
         let is_up_to_date = end >= self.log().state().last && self.recovery().allows_vote(end);

@@ -95,9 +95,10 @@ impl RaftGroup {
 
     /// Lets this replica take part in its group again.
     ///
-    /// `term` is the highest term that another voter has reported. This replica grants no more
-    /// votes in that term, because it may have granted one before its data was lost. `end` is the
-    /// furthest position at which its own log may have ended; `None` if nothing was lost.
+    /// `term` is the highest term that another voter has reported. This replica grants no more votes
+    /// in that term, because it may have granted one before its data was lost. `end` is the furthest
+    /// position at which its own log may have ended; `None` if nothing was lost. Fails if the replica
+    /// is shutting down or cannot store the term or `end`.
     pub async fn recover(&self, term: u64, end: Option<LogPosition>) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;

@@ -32,6 +32,7 @@ impl RaftLogStore {
         Self { log, end }
     }
 
+    /// Watches the index of the last log entry.
     pub fn end(&self) -> watch::Receiver<u64> {
         self.end.subscribe()
     }
@@ -185,7 +186,8 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
     }
 }
 
-/// Starts a write to the storage and waits until it is synced.
+/// Starts a write to the storage and waits until it is synced. Fails if the write or the sync fails,
+/// or the storage is closed.
 pub async fn synced(write: impl FnOnce(OnSynced) -> io::Result<()>) -> io::Result<()> {
     let (sender, result) = oneshot::channel();
     // Sending fails if the receiver was dropped, which happens when the group shuts down.

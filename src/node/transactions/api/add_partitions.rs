@@ -63,7 +63,8 @@ pub fn respond(
 }
 
 impl TransactionCoordinators {
-    /// Adds partitions for AddOffsetsToTxn, which has the same versions for its errors.
+    /// Adds partitions for AddOffsetsToTxn, which has the same versions for its errors. Fails if this
+    /// node is not the coordinator, the producer is unknown or fenced, or the transaction is busy.
     pub async fn add(
         &self,
         version: i16,
@@ -84,7 +85,7 @@ fn client_error(version: i16, error: ResponseError) -> ResponseError {
     error
 }
 
-/// Handles one transaction.
+/// Adds or verifies the partitions of one transaction. Each partition gets its own error code.
 pub async fn add<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,
@@ -171,8 +172,8 @@ async fn add_to_transaction<L: StateLog>(
     check_id(id)?;
     let response = write(shard, |table, request, effects| {
         let now_ms = effects.now.wall_ms;
-        table.change(id, request, effects, |it| {
-            it.add(producer, &partitions, now_ms)
+        table.change(id, request, effects, |transaction| {
+            transaction.add(producer, &partitions, now_ms)
         });
     });
     response.await.map(drop)
@@ -191,7 +192,7 @@ async fn verify<L: StateLog>(
                 .get(id)
                 .ok_or(ResponseError::InvalidProducerIdMapping)?;
             let results = partitions.iter();
-            let results = results.map(|it| known.verify(producer(transaction), it));
+            let results = results.map(|partition| known.verify(producer(transaction), partition));
             Ok(results.collect())
         };
         shard?.execute(verify).await?

@@ -30,6 +30,8 @@ pub struct EndContext {
 }
 
 impl EndContext {
+    /// Collects the metadata for EndTxn, and a new producer id if the epochs are exhausted. Fails
+    /// with `CoordinatorNotAvailable` if that needs the metadata leader and it does not respond.
     pub async fn of(
         cluster: &Cluster,
         version: i16,

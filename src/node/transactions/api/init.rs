@@ -15,6 +15,8 @@ use crate::node::transactions::transaction::{Initialization, Producer, Transacti
 const FENCED: i16 = 4;
 
 impl TransactionCoordinators {
+    /// Handles InitProducerId for a transactional producer. Fails if no producer id can be allocated
+    /// or the coordinator rejects the request.
     pub async fn init(&self, version: i16, request: &InitProducerIdRequest) -> TransactionResponse {
         let id = request.transactional_id.as_ref();
         let shard = self.hosted.coordinator_for(id.map_or("", |id| id));
@@ -23,7 +25,8 @@ impl TransactionCoordinators {
     }
 }
 
-/// `new_id` is a producer id that was never used.
+/// Handles InitProducerId. `new_id` is an unused producer id. Fails if the transactional id or timeout is
+/// invalid, this node is not the coordinator, the producer is fenced, or the transaction is busy.
 pub async fn init<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,
@@ -33,7 +36,7 @@ pub async fn init<L: StateLog>(
     let id = request.transactional_id.as_ref().map_or("", |id| id);
     check_id(id)?;
     let timeout = u64::try_from(request.transaction_timeout_ms).map(Duration::from_millis);
-    if !timeout.is_ok_and(|it| !it.is_zero() && it <= limits::MAX_TIMEOUT) {
+    if !timeout.is_ok_and(|timeout| !timeout.is_zero() && timeout <= limits::MAX_TIMEOUT) {
         return Err(ResponseError::InvalidTransactionTimeout);
     }
     let known = Producer {

@@ -129,7 +129,9 @@ async fn add(shard: &Shard, version: i16, asked: AddPartitionsToTxnTransaction) 
         ..
     } = read;
     let batched = results_by_transaction.into_iter();
-    let topics = batched.flat_map(|it| it.topic_results).chain(topics);
+    let topics = batched
+        .flat_map(|transaction| transaction.topic_results)
+        .chain(topics);
     let results = topics.flat_map(|topic| topic.results_by_partition);
     results.map(|result| result.partition_error_code).collect()
 }
@@ -204,7 +206,7 @@ async fn a_short_interruption_loses_no_marker() {
 }
 
 #[tokio::test]
-async fn fenced_producers_get_the_error_that_they_know() {
+async fn fenced_producers_get_the_error_code_of_their_api_version() {
     let shard = leading();
     let old = session(&shard).await;
     session(&shard).await;
@@ -229,7 +231,7 @@ async fn all_partitions_are_added_or_none() {
 }
 
 #[test]
-fn a_missing_partition_is_the_error_of_its_request() {
+fn an_unknown_partition_fails_its_request() {
     let codes = [0, 55, 3]
         .map(|code| AddPartitionsToTxnPartitionResult::default().with_partition_error_code(code));
     let topic = AddPartitionsToTxnTopicResult::default().with_results_by_partition(codes.to_vec());

@@ -140,8 +140,8 @@ impl Bench {
         let partitions = [("a".to_owned(), partition)].into();
         self.run(|table, request, effects| {
             let now_ms = effects.now.wall_ms;
-            table.change("t", request, effects, |it| {
-                it.add(producer, &partitions, now_ms)
+            table.change("t", request, effects, |transaction| {
+                transaction.add(producer, &partitions, now_ms)
             });
         })
     }

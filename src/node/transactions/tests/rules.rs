@@ -47,7 +47,7 @@ fn a_classic_producer_keeps_its_epoch() {
 /// The table in Apache Kafka's coordinator: what an EndTxn gets that repeats the last one, or has
 /// the current epoch, when no transaction is open.
 #[test]
-fn repeated_requests_are_told_from_new_ones() {
+fn retried_end_txn_requests_are_distinguished_from_new_ones() {
     use ResponseError::{InvalidTxnState, ProducerFenced};
     // The state before, the result in the request, and the errors for a repetition and a new request.
     let rows = [
@@ -113,7 +113,7 @@ fn a_new_session_aborts_the_open_transaction_and_fences_its_producer() {
 }
 
 #[test]
-fn a_producer_that_continues_within_a_transaction_aborts_it_and_goes_on() {
+fn reinitializing_a_producer_aborts_its_open_transaction_and_lets_it_continue() {
     let mut bench = Bench::new();
     let before = bench.session();
     bench.add(before, 0).unwrap();
@@ -127,7 +127,7 @@ fn a_producer_that_continues_within_a_transaction_aborts_it_and_goes_on() {
 }
 
 #[test]
-fn a_producer_that_continues_gets_one_new_epoch() {
+fn reinitializing_a_producer_bumps_its_epoch_once() {
     let mut bench = Bench::new();
     let first = bench.session();
     let second = bench.init(Some(first)).unwrap();
@@ -248,7 +248,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
 }
 
 #[test]
-fn an_id_that_is_not_used_is_removed() {
+fn an_unused_transactional_id_expires() {
     let mut bench = Bench::new();
     bench.session();
     bench.advance(limits::ID_EXPIRATION);

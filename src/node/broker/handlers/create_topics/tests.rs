@@ -91,7 +91,7 @@ fn a_created_topic_is_described() {
 }
 
 #[test]
-fn minus_one_is_the_default() {
+fn a_count_of_minus_one_selects_the_default() {
     let new = plan_one(topic("a")).unwrap();
     assert_eq!((new.partitions, new.replication_factor), (None, None));
     let new = plan_one(topic("a").with_num_partitions(4).with_replication_factor(2)).unwrap();
@@ -111,7 +111,7 @@ fn names_are_checked_and_may_not_repeat() {
 }
 
 #[test]
-fn counts_are_checked_in_words() {
+fn invalid_partition_counts_and_replication_factors_are_rejected() {
     for bad in [0, -2, i32::MIN] {
         assert_eq!(refused(topic("a").with_num_partitions(bad)).0, 37);
     }
@@ -123,7 +123,7 @@ fn counts_are_checked_in_words() {
 }
 
 #[test]
-fn the_cluster_has_a_limit_over_all_topics_of_a_request() {
+fn the_partition_limit_counts_all_topics_of_a_request() {
     let (code, message) = refused(topic("a").with_num_partitions(991));
     assert_eq!(code, 37);
     assert!(message.contains("would make 1001"), "{message}");
@@ -147,7 +147,7 @@ fn configs_are_checked() {
 }
 
 #[test]
-fn assignments_are_complete_and_lawful() {
+fn replica_assignments_must_be_complete_and_valid() {
     let new = plan_one(assigned(&[(1, &[3, 1]), (0, &[2, 3])])).unwrap();
     let [first, second] = [vec![NodeId(2), NodeId(3)], vec![NodeId(3), NodeId(1)]];
     assert_eq!(new.assignments, Some(vec![first, second]));

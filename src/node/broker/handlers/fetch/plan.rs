@@ -43,7 +43,8 @@ impl FetchPartitionData {
     /// below an offset.
     ///
     /// Retention removes aborted transactions from the list together with their records. So the log
-    /// start is read after the list. If it has passed `from` by then, the list may lack some.
+    /// start is read after the list. If it has passed `from` by then, the list may lack some. That
+    /// fails with `OffsetOutOfRange`.
     pub fn committed(
         mut self,
         from: i64,
@@ -110,7 +111,8 @@ pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
     })
 }
 
-/// Returns the last common epoch and its end offset if the client's log diverges (KIP-595).
+/// Returns the last common epoch and its end offset if the client's log diverges (KIP-595). Fails
+/// with `OffsetOutOfRange` if the log has no end offset for the client's last fetched epoch.
 pub fn diverging(
     requested: &FetchPartition,
     end_of_epoch: impl FnOnce() -> (i32, i64),

@@ -88,7 +88,7 @@ fn encodes_at_every_version() {
 }
 
 #[test]
-fn topics_are_named_as_the_version_names_them() {
+fn topics_are_identified_by_name_or_id_depending_on_the_version() {
     let request = asks(3);
     let by_name = respond::respond(12, &request, answers(), |_, _| None);
     assert_eq!(by_name.responses[0].topic.as_str(), "a");
@@ -104,7 +104,9 @@ fn aborted_transactions_are_null_unless_asked_for() {
         let mut response = respond::respond(12, &asks(1), vec![Ok(data)], |_, _| None);
         let data = response.responses.remove(0).partitions.remove(0);
         let aborted = data.aborted_transactions?;
-        let aborted = aborted.iter().map(|it| (it.producer_id.0, it.first_offset));
+        let aborted = aborted
+            .iter()
+            .map(|transaction| (transaction.producer_id.0, transaction.first_offset));
         Some(aborted.collect::<Vec<_>>())
     };
     let transaction = AbortedTransaction {
@@ -138,7 +140,7 @@ fn a_fetch_of_committed_records_waits_at_the_last_stable_offset() {
 }
 
 #[test]
-fn offsets_and_errors_are_told() {
+fn the_response_has_the_offsets_or_the_error_of_each_partition() {
     let response = respond::respond(16, &asks(3), answers(), |_, _| hint());
     let [found, lost, parted] = &response.responses[0].partitions[..] else {
         panic!("three partitions")
@@ -186,7 +188,7 @@ fn only_a_partition_that_has_moved_names_its_leader() {
 }
 
 #[test]
-fn replicas_of_others_are_refused() {
+fn fetches_with_a_replica_id_are_rejected() {
     let request = asks(1);
     assert!(is_from_consumer(12, &request));
     let replica = request.clone().with_replica_id(BrokerId(2));
@@ -199,7 +201,7 @@ fn replicas_of_others_are_refused() {
 }
 
 #[test]
-fn a_fetch_waits_for_its_bytes_but_not_after_an_error() {
+fn a_fetch_waits_for_min_bytes_unless_a_partition_has_an_error() {
     let request = asks(2).with_min_bytes(100);
     let small = || Ok(found(batch(5, 1), 6));
     assert!(!is_complete(
@@ -229,13 +231,13 @@ fn a_fetch_that_was_cut_by_its_size_does_not_wait_for_more() {
 }
 
 #[test]
-fn more_bytes_than_an_answer_may_have_are_not_waited_for() {
+fn min_bytes_is_capped_at_the_response_size_limit() {
     let request = asks(1).with_min_bytes(i32::MAX).with_max_bytes(50);
     assert!(is_complete(&request, &[Ok(found(batch(5, 1), 6))]));
 }
 
 #[test]
-fn the_first_batch_comes_whole_and_later_ones_need_room() {
+fn only_the_first_batch_may_exceed_the_size_limit() {
     let mut budget = FetchBudget::new(100);
     let large = Bytes::from(vec![0; 150]);
     assert_eq!(budget.limit(0), Some(0));
@@ -261,7 +263,7 @@ fn no_partition_is_read_after_a_batch_that_exceeds_the_response() {
 }
 
 #[test]
-fn a_client_whose_log_parts_is_told_where() {
+fn a_client_with_a_diverged_log_gets_the_diverging_epoch() {
     let requested = FetchPartition::default().with_fetch_offset(10);
     let judge = |epoch, end: (i32, i64)| {
         let requested = requested.clone().with_last_fetched_epoch(epoch);
@@ -275,7 +277,7 @@ fn a_client_whose_log_parts_is_told_where() {
 }
 
 #[test]
-fn nobody_waits_for_ever() {
+fn the_fetch_wait_time_is_capped() {
     let wait = |millis| wait_of(&FetchRequest::default().with_max_wait_ms(millis));
     assert_eq!(wait(-1), Duration::ZERO);
     assert_eq!(wait(500), Duration::from_millis(500));

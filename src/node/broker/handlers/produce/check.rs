@@ -60,7 +60,8 @@ pub struct BatchValidator {
 }
 
 impl BatchValidator {
-    /// Checks a batch. Returns it with the timestamps that the topic requires.
+    /// Checks a batch. Returns it with the timestamps that the topic requires. Fails if the batch is corrupt,
+    /// too large or not allowed in this request, or breaks the topic's rules for keys or timestamps.
     pub fn check(&self, batch: Bytes, topic: TopicConfigs<'_>) -> Result<Bytes, RejectedBatch> {
         let header = validate_for_append(&batch, topic.max_message_bytes())?;
         self.check_client(&header)?;

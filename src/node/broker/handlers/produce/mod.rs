@@ -186,8 +186,8 @@ impl HandlerContext {
         self.stats.produced_batches.add(appended as u64);
     }
 
-    /// The leader of a partition, as in Metadata responses, for a client that sent its request to
-    /// the wrong node.
+    /// The leader of a partition, as in Metadata responses, for a client that sent its request to the
+    /// wrong node. `None` if the partition or its leader is unknown.
     pub fn leader_hint(&self, topic: &str, partition: i32) -> Option<LeaderHint> {
         let image = self.cluster.image();
         let index = u32::try_from(partition).ok()?;

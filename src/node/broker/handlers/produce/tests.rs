@@ -92,7 +92,7 @@ fn encodes_at_every_version() {
 }
 
 #[test]
-fn a_client_that_asked_the_wrong_node_is_told_the_leader_and_where_it_is() {
+fn a_non_leader_responds_with_the_current_leader_and_its_endpoint() {
     let fixture = Fixture::new();
     let answer = respond(10, &outcomes(), |_, _| hint(&fixture));
     let partitions = &answer.responses[0].partition_responses;
@@ -108,7 +108,7 @@ fn a_client_that_asked_the_wrong_node_is_told_the_leader_and_where_it_is() {
 }
 
 #[test]
-fn outcomes_keep_their_partitions() {
+fn each_result_is_reported_for_its_own_partition() {
     let answer = respond(8, &outcomes(), |_, _| None);
     let found: Vec<_> = answer.responses[0]
         .partition_responses
@@ -159,14 +159,14 @@ fn acks_are_0_1_or_all() {
 }
 
 #[test]
-fn a_lawful_batch_is_kept_verbatim() {
+fn a_valid_batch_is_kept_unchanged() {
     let batch = batch_at(&[NOW, NOW + 1]);
     let checked = check_with(VALIDATOR, batch.clone(), &[]).unwrap();
     assert_eq!(checked, batch);
 }
 
 #[test]
-fn bad_batches_get_kafkas_codes() {
+fn invalid_batches_get_kafkas_error_codes() {
     let batch = batch_at(&[NOW]);
     assert_eq!(code(Bytes::new(), &[]), 87);
     assert_eq!(code(batch.slice(..batch.len() - 1), &[]), 87);
@@ -251,7 +251,7 @@ fn a_compacted_topic_takes_no_record_without_a_key() {
 }
 
 #[test]
-fn the_brokers_time_is_stamped_and_sealed() {
+fn log_append_time_is_set_and_the_checksum_updated() {
     let topic = [("message.timestamp.type", "LogAppendTime")];
     let checked = check_with(VALIDATOR, batch_at(&[5]), &topic).unwrap();
     let header = BatchHeader::parse(&checked).unwrap();
@@ -262,7 +262,7 @@ fn the_brokers_time_is_stamped_and_sealed() {
 }
 
 #[test]
-fn an_open_max_timestamp_is_found_out() {
+fn a_missing_max_timestamp_is_computed_from_the_records() {
     let mut open = BytesMut::from(&batch_at(&[NOW, NOW + 9])[..]);
     open[35..43].copy_from_slice(&(-1i64).to_be_bytes());
     let crc = crc32c::crc32c(&open[21..]);
@@ -274,7 +274,7 @@ fn an_open_max_timestamp_is_found_out() {
 }
 
 #[test]
-fn timestamps_are_near_enough() {
+fn timestamps_outside_the_configured_bounds_are_rejected() {
     assert_eq!(code(batch_at(&[NOW + 3_600_000]), &[]), 0);
     assert_eq!(code(batch_at(&[NOW + 3_600_001]), &[]), 32);
     assert_eq!(code(batch_at(&[0]), &[]), 0);
@@ -289,7 +289,7 @@ fn timestamps_are_near_enough() {
 }
 
 #[test]
-fn a_server_error_is_never_the_answer() {
+fn unknown_server_error_is_mapped_to_not_leader() {
     assert_eq!(to_client_error(ResponseError::UnknownServerError).code(), 6);
     assert_eq!(to_client_error(ResponseError::NotEnoughReplicas).code(), 19);
 }

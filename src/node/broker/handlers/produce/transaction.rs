@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_has_one_producer() {
+    fn a_transactional_request_may_have_only_one_producer() {
         let (guards, question) = take_guards(&request(&[7, 8]), |_, _, _| Ok(guard(false)));
         assert_eq!(question.unwrap().partitions, [partition(0)]);
         let mixed = Err(ResponseError::InvalidProducerIdMapping);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn other_requests_need_no_guard() {
+    fn non_transactional_requests_need_no_transaction_guard() {
         let plain = request(&[7]).with_transactional_id(None);
         let unused = |_: &TopicName, _, _| panic!("no guard is needed");
         assert_eq!(take_guards(&plain, unused), (Guards::new(), None));

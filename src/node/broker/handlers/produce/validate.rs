@@ -51,7 +51,8 @@ pub fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
     })
 }
 
-/// Batches after [`MAX_TIME`] or [`MAX_BYTES`] get a retriable error.
+/// Validates each batch of a request. Once [`MAX_TIME`] or [`MAX_BYTES`] is used up, the remaining
+/// batches get a retriable error.
 pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> ValidatedRequest {
     let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
     let validator = BatchValidator {

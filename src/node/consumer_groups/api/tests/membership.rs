@@ -143,7 +143,7 @@ async fn a_restarted_static_member_is_answered_at_every_version_that_has_them() 
 }
 
 #[tokio::test]
-async fn what_a_join_may_not_say() {
+async fn invalid_join_requests_are_rejected() {
     let stage = Stage::leading();
     let long = || StrBytes::from_string("x".repeat(limits::GROUP_ID + 1));
     let cases = [
@@ -258,7 +258,11 @@ async fn a_member_leaves_at_every_version() {
         let response = leave_at(&stage, version, request.clone()).await;
         assert_eq!(response.error_code, 0);
         if version >= 3 {
-            let codes: Vec<i16> = response.members.iter().map(|it| it.error_code).collect();
+            let codes: Vec<i16> = response
+                .members
+                .iter()
+                .map(|member| member.error_code)
+                .collect();
             assert_eq!(codes, [0, ResponseError::UnknownMemberId.code()]);
             assert_eq!(response.members[0].member_id, member);
             assert_eq!(response.members[1].group_instance_id, Some(text("x")));
@@ -275,7 +279,7 @@ async fn a_member_leaves_at_every_version() {
 }
 
 #[tokio::test]
-async fn a_wrong_node_says_so_at_every_version() {
+async fn a_non_coordinator_returns_an_error_at_every_version() {
     let away = || Err(ResponseError::NotCoordinator);
     let code = ResponseError::NotCoordinator.code();
     for version in versions(ApiKey::JoinGroup) {
@@ -303,7 +307,7 @@ async fn a_wrong_node_says_so_at_every_version() {
 }
 
 #[tokio::test]
-async fn while_loading_only_requests_that_know_the_error_see_it() {
+async fn heartbeat_and_sync_do_not_return_coordinator_load_in_progress() {
     let stage = Stage::leading();
     stage.commit_one().await;
     stage.lose_reads();

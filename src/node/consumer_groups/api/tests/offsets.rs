@@ -132,29 +132,29 @@ fn fetch_request(version: i16, partitions: Option<Vec<i32>>) -> OffsetFetchReque
 fn positions(response: &OffsetFetchResponse) -> Vec<(i32, i64, i32, String)> {
     let of_groups = response.groups.iter().flat_map(|group| {
         let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.map(|it| {
+        partitions.map(|partition| {
             (
-                it.partition_index,
-                it.committed_offset,
-                it.committed_leader_epoch,
-                it.metadata.as_deref().unwrap_or_default().to_owned(),
+                partition.partition_index,
+                partition.committed_offset,
+                partition.committed_leader_epoch,
+                partition.metadata.as_deref().unwrap_or_default().to_owned(),
             )
         })
     });
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let of_topics = partitions.map(|it| {
+    let of_topics = partitions.map(|partition| {
         (
-            it.partition_index,
-            it.committed_offset,
-            it.committed_leader_epoch,
-            it.metadata.as_deref().unwrap_or_default().to_owned(),
+            partition.partition_index,
+            partition.committed_offset,
+            partition.committed_leader_epoch,
+            partition.metadata.as_deref().unwrap_or_default().to_owned(),
         )
     });
     of_groups.chain(of_topics).collect()
 }
 
 #[tokio::test]
-async fn what_was_committed_is_fetched_at_every_version() {
+async fn committed_offsets_are_fetched_at_every_version() {
     let stage = Stage::leading();
     for (at, version) in versions(ApiKey::OffsetCommit).enumerate() {
         let offset = at as i64;
@@ -174,7 +174,7 @@ async fn what_was_committed_is_fetched_at_every_version() {
 }
 
 #[tokio::test]
-async fn no_topics_means_all_of_them() {
+async fn a_fetch_without_a_topic_list_returns_all_offsets() {
     let stage = Stage::leading();
     commit_at(&stage, 9, commit_request(vec![partition(1, 4)])).await;
     for version in versions(ApiKey::OffsetFetch).filter(|version| *version >= 2) {
@@ -219,7 +219,7 @@ async fn an_unknown_group_has_no_offsets() {
 }
 
 #[tokio::test]
-async fn one_bad_partition_does_not_spoil_the_others() {
+async fn one_invalid_partition_does_not_fail_the_others() {
     let stage = Stage::leading();
     let long =
         partition(0, 1).with_committed_metadata(Some(StrBytes::from_string("x".repeat(4097))));
@@ -231,12 +231,15 @@ async fn one_bad_partition_does_not_spoil_the_others() {
     let too_large = ResponseError::OffsetMetadataTooLarge.code();
     assert_eq!(codes(&response), [too_large, 0, unknown, unknown]);
     let response = fetch_at(&stage, 9, fetch_request(9, Some(vec![0, 1]))).await;
-    let offsets: Vec<i64> = positions(&response).iter().map(|it| it.1).collect();
+    let offsets: Vec<i64> = positions(&response)
+        .iter()
+        .map(|position| position.1)
+        .collect();
     assert_eq!(offsets, [-1, 2]);
 }
 
 #[tokio::test]
-async fn no_metadata_is_empty_metadata() {
+async fn null_offset_metadata_is_stored_as_empty() {
     let stage = Stage::leading();
     let partition = partition(0, 1).with_committed_metadata(None);
     commit_at(&stage, 9, commit_request(vec![partition])).await;
@@ -258,7 +261,7 @@ async fn a_member_of_an_unknown_group_is_refused_for_each_partition() {
 }
 
 #[tokio::test]
-async fn a_wrong_node_says_so_at_every_version() {
+async fn a_non_coordinator_returns_an_error_at_every_version() {
     let code = ResponseError::NotCoordinator.code();
     for version in versions(ApiKey::OffsetFetch) {
         let away = |_: &str| CoordinatorLookup::<MemoryLog>::Err(ResponseError::NotCoordinator);
@@ -289,6 +292,9 @@ async fn several_groups_are_fetched_at_once() {
     request.groups.push(other);
     let response = fetch_at(&stage, 8, request).await;
     assert_eq!(response.groups[1].group_id, group("other"));
-    let offsets: Vec<i64> = positions(&response).iter().map(|it| it.1).collect();
+    let offsets: Vec<i64> = positions(&response)
+        .iter()
+        .map(|position| position.1)
+        .collect();
     assert_eq!(offsets, [6, -1]);
 }

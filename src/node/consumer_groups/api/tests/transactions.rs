@@ -139,7 +139,7 @@ async fn the_last_offset_in_the_log_wins() {
 }
 
 #[tokio::test]
-async fn offsets_of_strangers_are_refused() {
+async fn commits_from_unverified_producers_or_unknown_members_are_rejected() {
     let stage = Stage::leading();
     let unverified = Err(ResponseError::InvalidProducerEpoch);
     assert_eq!(commit(&stage, (3, request(5)), unverified).await, 47);

@@ -214,7 +214,7 @@ impl Bench {
 }
 
 #[test]
-fn an_offset_is_seen_when_it_is_stored_and_not_before() {
+fn an_offset_is_visible_only_after_it_is_stored() {
     let mut bench = Bench::new();
     let request = bench.commit_to("g", "t", 0, 5);
     assert_eq!(bench.offset("g", "t", 0), None);
@@ -249,7 +249,7 @@ fn offsets_follow_the_order_of_the_log() {
 }
 
 #[test]
-fn what_is_reloaded_is_what_was_stored() {
+fn a_reload_restores_the_stored_state() {
     let mut bench = Bench::new();
     bench.stable("members");
     bench.commit_to("simple", "t", 1, 7);
@@ -280,7 +280,7 @@ fn sessions_start_over_when_the_log_is_loaded() {
 }
 
 #[test]
-fn records_that_tombstones_have_emptied_leave_nothing() {
+fn tombstoned_records_leave_no_state_after_a_reload() {
     let mut bench = Bench::new();
     bench.stable("g");
     bench.commit_to("h", "t", 0, 1);
@@ -309,7 +309,7 @@ fn only_a_group_without_members_can_be_deleted() {
 }
 
 #[test]
-fn deleting_takes_commits_along_that_are_on_their_way() {
+fn deleting_a_group_also_deletes_its_in_flight_commits() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 1);
     bench.store(Ok(()));
@@ -336,7 +336,7 @@ fn a_group_whose_removal_failed_is_still_there() {
 }
 
 #[test]
-fn requests_to_a_group_that_is_not_there() {
+fn requests_to_an_unknown_group_are_rejected() {
     let mut bench = Bench::new();
     assert_eq!(bench.heartbeat("g", 1), Err(ResponseError::UnknownMemberId));
     let request = bench.request();
@@ -359,7 +359,7 @@ fn requests_to_a_group_that_is_not_there() {
 }
 
 #[test]
-fn a_commit_that_fits_no_record_is_refused() {
+fn a_commit_too_large_for_a_record_is_rejected() {
     let mut bench = Bench::new();
     let request = bench.request();
     let mut changes = Vec::new();
@@ -381,7 +381,7 @@ fn a_commit_that_fits_no_record_is_refused() {
 }
 
 #[test]
-fn a_commit_of_nothing_is_answered_at_once() {
+fn an_empty_commit_completes_immediately() {
     let mut bench = Bench::new();
     let request = bench.request();
     let commit = OffsetCommit {
@@ -398,7 +398,7 @@ fn a_commit_of_nothing_is_answered_at_once() {
 }
 
 #[test]
-fn all_groups_together_have_room_for_so_much_metadata() {
+fn total_member_metadata_across_groups_is_limited() {
     let mut bench = Bench::new();
     let join = |request, bytes| JoinRequest {
         request,
@@ -435,7 +435,7 @@ fn all_groups_together_have_room_for_so_much_metadata() {
 }
 
 #[test]
-fn offsets_of_a_living_group_and_young_ones_stay() {
+fn recent_offsets_and_those_of_an_active_group_do_not_expire() {
     let mut bench = Bench::new();
     bench.stable("g");
     let request = bench.request();
@@ -462,7 +462,7 @@ fn offsets_of_a_living_group_and_young_ones_stay() {
 }
 
 #[test]
-fn a_catch_up_takes_offsets_and_leaves_members_alone() {
+fn a_catch_up_replays_offsets_but_not_group_membership() {
     let mut bench = Bench::new();
     bench.stable("g");
     let stale_group = bench.log[0].clone();

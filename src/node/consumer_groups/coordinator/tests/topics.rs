@@ -26,7 +26,7 @@ fn image(topics: &[(&str, TopicId)]) -> MetadataImage {
 }
 
 #[test]
-fn offsets_of_deleted_and_recreated_topics_go() {
+fn offsets_of_deleted_and_recreated_topics_are_purged() {
     let mut bench = Bench::new();
     let [gone, before, after, kept] = [0; 4].map(|_| TopicId::random());
     for (topic, id) in [("gone", gone), ("again", before), ("kept", kept)] {
@@ -47,7 +47,7 @@ fn offsets_of_deleted_and_recreated_topics_go() {
 }
 
 #[test]
-fn a_purge_spares_a_commit_on_its_way() {
+fn a_purge_keeps_an_in_flight_commit() {
     let mut bench = Bench::new();
     let [before, after] = [0; 2].map(|_| TopicId::random());
     bench.commit_for(before, "t", 100);

@@ -31,7 +31,7 @@ fn a_member_gets_its_id_before_it_joins() {
 }
 
 #[test]
-fn an_id_that_is_not_joined_with_lapses() {
+fn an_unused_pending_member_id_expires() {
     let mut bench = Bench::new();
     let first = JoinRequest {
         version: 4,
@@ -47,7 +47,7 @@ fn an_id_that_is_not_joined_with_lapses() {
 }
 
 #[test]
-fn a_second_member_makes_everybody_rejoin() {
+fn a_second_member_triggers_a_rebalance() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     assert_eq!(bench.joined(b), None);
@@ -75,7 +75,7 @@ fn many_members_that_join_at_once_end_up_in_one_generation() {
 }
 
 #[test]
-fn the_barrier_waits_for_ids_that_were_given_out() {
+fn the_join_phase_waits_for_pending_member_ids() {
     let mut bench = Bench::stable(&["a"]);
     let id_only = JoinRequest {
         version: 4,
@@ -90,7 +90,7 @@ fn the_barrier_waits_for_ids_that_were_given_out() {
 }
 
 #[test]
-fn an_initial_delay_gathers_members() {
+fn the_initial_rebalance_delay_waits_for_more_members() {
     let delay = Duration::from_secs(3);
     let mut bench = Bench::with_delay(delay);
     let a = bench.join(newcomer("a"));
@@ -115,7 +115,7 @@ fn an_initial_delay_ends_with_the_rebalance_timeout() {
 }
 
 #[test]
-fn members_that_do_not_rejoin_in_time_are_left_behind() {
+fn members_that_do_not_rejoin_in_time_are_removed() {
     let mut bench = Bench::stable(&["a", "b", "c"]);
     let d = bench.join(newcomer("d"));
     let a = bench.join(member("a"));
@@ -152,7 +152,7 @@ fn the_leader_stays_while_it_rejoins_and_is_replaced_when_it_does_not() {
 }
 
 #[test]
-fn the_strategy_is_what_most_prefer_of_what_all_offer() {
+fn the_most_preferred_common_assignment_strategy_is_chosen() {
     let mut bench = Bench::new();
     let offering = |id: &str, names: &[&str]| JoinRequest {
         protocols: offers(names),
@@ -172,7 +172,7 @@ fn the_strategy_is_what_most_prefer_of_what_all_offer() {
 }
 
 #[test]
-fn nothing_in_common_is_refused() {
+fn a_member_without_a_common_protocol_is_rejected() {
     let mut bench = Bench::stable(&["a"]);
     let other_strategy = JoinRequest {
         protocols: offers(&["sticky"]),
@@ -194,7 +194,7 @@ fn nothing_in_common_is_refused() {
 }
 
 #[test]
-fn an_empty_group_wants_a_kind_and_a_strategy() {
+fn the_first_member_must_send_a_protocol_type_and_a_strategy() {
     let nameless = JoinRequest {
         protocol_type: String::new(),
         ..newcomer("a")
@@ -212,7 +212,7 @@ fn an_empty_group_wants_a_kind_and_a_strategy() {
 }
 
 #[test]
-fn a_follower_that_asks_again_is_told_the_same() {
+fn an_unchanged_follower_rejoins_without_a_rebalance() {
     let mut bench = Bench::stable(&["a", "b"]);
     let again = bench.join_now(member("b")).unwrap();
     assert_eq!(again.generation, 2);
@@ -222,7 +222,7 @@ fn a_follower_that_asks_again_is_told_the_same() {
 }
 
 #[test]
-fn a_leader_that_asks_again_starts_a_rebalance() {
+fn a_rejoining_leader_triggers_a_rebalance() {
     let mut bench = Bench::stable(&["a", "b"]);
     let a = bench.join(member("a"));
     assert_eq!(bench.joined(a), None);
@@ -230,7 +230,7 @@ fn a_leader_that_asks_again_starts_a_rebalance() {
 }
 
 #[test]
-fn a_member_that_lost_its_answer_gets_it_again_before_the_sync() {
+fn a_join_retried_before_the_sync_gets_the_same_response() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let again = bench.join_now(member("a")).unwrap();
@@ -239,7 +239,7 @@ fn a_member_that_lost_its_answer_gets_it_again_before_the_sync() {
 }
 
 #[test]
-fn a_join_that_is_repeated_ends_the_one_before() {
+fn a_repeated_join_fails_the_pending_one() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     let again = bench.join(member("b"));
@@ -251,7 +251,7 @@ fn a_join_that_is_repeated_ends_the_one_before() {
 }
 
 #[test]
-fn a_group_has_room_for_so_many_members() {
+fn group_size_is_limited() {
     let mut bench = Bench::new();
     for number in 0..limits::MEMBERS {
         let id_only = JoinRequest {
@@ -269,7 +269,7 @@ fn a_group_has_room_for_so_many_members() {
 }
 
 #[test]
-fn a_group_has_room_for_so_much_metadata() {
+fn member_metadata_per_group_is_limited() {
     let mut bench = Bench::stable(&["a"]);
     let huge = JoinRequest {
         protocols: vec![AssignmentProtocol {

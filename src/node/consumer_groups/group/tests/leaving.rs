@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_others_rejoin_when_one_leaves() {
+fn remaining_members_rejoin_when_one_leaves() {
     let mut bench = Bench::stable(&["a", "b"]);
     assert_eq!(bench.leave("b"), Ok(()));
     assert_eq!(
@@ -16,7 +16,7 @@ fn the_others_rejoin_when_one_leaves() {
 }
 
 #[test]
-fn a_group_that_all_have_left_is_empty_and_says_so_in_the_log() {
+fn a_group_is_stored_as_empty_after_its_last_member_leaves() {
     let mut bench = Bench::stable(&["a", "b"]);
     bench.leave("a").unwrap();
     bench.leave("b").unwrap();
@@ -40,14 +40,14 @@ fn generations_go_on_after_the_group_was_empty() {
 }
 
 #[test]
-fn a_stranger_cannot_leave() {
+fn an_unknown_member_cannot_leave() {
     let mut bench = Bench::stable(&["a"]);
     assert_eq!(bench.leave("x"), Err(ResponseError::UnknownMemberId));
     assert_eq!(bench.leave(""), Err(ResponseError::UnknownMemberId));
 }
 
 #[test]
-fn who_was_only_given_an_id_can_leave() {
+fn a_pending_member_can_leave() {
     let mut bench = Bench::stable(&["a"]);
     let id_only = JoinRequest {
         version: 4,
@@ -61,7 +61,7 @@ fn who_was_only_given_an_id_can_leave() {
 }
 
 #[test]
-fn who_leaves_while_it_joins_is_told() {
+fn leaving_fails_the_members_pending_join() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     bench.leave("b").unwrap();
@@ -71,7 +71,7 @@ fn who_leaves_while_it_joins_is_told() {
 }
 
 #[test]
-fn who_leaves_while_it_syncs_is_told() {
+fn leaving_fails_the_members_pending_sync() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     bench.join(member("a"));
@@ -83,7 +83,7 @@ fn who_leaves_while_it_syncs_is_told() {
 }
 
 #[test]
-fn a_silent_member_is_given_up_after_its_session() {
+fn a_member_without_heartbeats_is_removed_after_its_session_timeout() {
     let mut bench = Bench::stable(&["a", "b"]);
     bench.live(&["b"], SESSION.saturating_sub(Duration::from_secs(1)));
     assert_eq!(bench.ids(), ["a", "b"]);
@@ -94,7 +94,7 @@ fn a_silent_member_is_given_up_after_its_session() {
 }
 
 #[test]
-fn a_group_that_fell_silent_is_empty() {
+fn a_group_becomes_empty_when_all_sessions_expire() {
     let mut bench = Bench::stable(&["a", "b"]);
     bench.pass(SESSION);
     assert!(bench.group.is_empty());
@@ -103,7 +103,7 @@ fn a_group_that_fell_silent_is_empty() {
 }
 
 #[test]
-fn a_member_that_waits_in_the_barrier_needs_no_heartbeat() {
+fn a_member_waiting_in_the_join_phase_needs_no_heartbeat() {
     let mut bench = Bench::stable(&["a", "b"]);
     let a = bench.join(member("a"));
     bench.live(&["b"], SESSION * 3);
@@ -113,7 +113,7 @@ fn a_member_that_waits_in_the_barrier_needs_no_heartbeat() {
 }
 
 #[test]
-fn a_new_member_that_never_comes_back_is_given_up() {
+fn an_unresponsive_new_member_is_removed() {
     let mut bench = Bench::stable(&["a"]);
     let very_long = Duration::from_hours(1);
     bench.join(JoinRequest {
@@ -152,7 +152,7 @@ fn members_that_never_sync_are_dropped() {
 }
 
 #[test]
-fn a_dead_group_sends_everybody_away_until_it_is_gone_or_back() {
+fn a_dead_group_rejects_requests_until_its_removal_is_canceled() {
     let mut bench = Bench::new();
     bench.group.mark_dead(bench.effects.now);
     let answer = bench.join_now(newcomer("a"));

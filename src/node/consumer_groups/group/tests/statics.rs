@@ -45,7 +45,7 @@ fn a_restarted_member_keeps_its_assignment_without_a_rebalance() {
 }
 
 #[test]
-fn the_old_self_of_a_restarted_member_is_fenced() {
+fn the_old_member_id_of_a_restarted_static_member_is_fenced() {
     let mut bench = pair();
     bench.join(static_newcomer("ib", "b2"));
     bench.store(Ok(()));
@@ -71,7 +71,7 @@ fn the_old_self_of_a_restarted_member_is_fenced() {
 }
 
 #[test]
-fn a_restarted_leader_does_not_assign_anew() {
+fn a_restarted_static_leader_does_not_recompute_the_assignment() {
     for (version, skips, leader, sent) in [(8, false, "a", 0), (9, true, "a2", 2)] {
         let mut bench = pair();
         let again = bench.join(JoinRequest {
@@ -116,7 +116,7 @@ fn a_restart_during_a_rebalance_joins_it() {
 }
 
 #[test]
-fn a_waiting_old_self_is_told_that_it_is_fenced() {
+fn a_pending_request_of_a_replaced_static_member_is_fenced() {
     let mut bench = pair();
     bench.join(newcomer("c"));
     let old = bench.join(rejoining("ib", "b"));
@@ -150,7 +150,7 @@ fn a_restart_waits_for_a_rebalance_that_began_while_it_was_stored() {
 }
 
 #[test]
-fn a_static_member_may_be_away_for_its_session() {
+fn a_static_member_may_be_absent_until_its_session_timeout() {
     let mut bench = pair();
     bench.join(newcomer("c"));
     bench.join(rejoining("ia", "a"));
@@ -177,7 +177,7 @@ fn a_new_static_member_that_restarts_waits_for_a_slow_rebalance() {
 }
 
 #[test]
-fn static_members_outlast_the_barrier() {
+fn static_members_stay_in_the_group_after_the_rebalance_timeout() {
     let mut bench = Bench::new();
     let long = Duration::from_mins(20);
     bench.settle(vec![
@@ -194,7 +194,7 @@ fn static_members_outlast_the_barrier() {
 }
 
 #[test]
-fn only_static_members_that_stay_away_keep_the_barrier_up() {
+fn the_join_phase_continues_while_only_absent_static_members_remain() {
     let mut bench = Bench::new();
     bench.settle(vec![
         JoinRequest {
@@ -215,7 +215,7 @@ fn only_static_members_that_stay_away_keep_the_barrier_up() {
 }
 
 #[test]
-fn an_unknown_instance_is_unknown() {
+fn an_unknown_instance_id_gets_unknown_member_id() {
     let mut bench = pair();
     let beat = bench
         .group

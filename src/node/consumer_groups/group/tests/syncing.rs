@@ -33,7 +33,7 @@ fn a_follower_waits_for_the_leader() {
 }
 
 #[test]
-fn a_failed_write_makes_everybody_rejoin() {
+fn a_failed_assignment_write_triggers_a_rebalance() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let a = bench.sync("a", 1, &["a"]);
@@ -48,7 +48,7 @@ fn a_failed_write_makes_everybody_rejoin() {
 }
 
 #[test]
-fn a_rebalance_makes_an_assignment_that_is_being_stored_void() {
+fn a_rebalance_discards_an_assignment_that_is_being_stored() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let a = bench.sync("a", 1, &["a"]);
@@ -76,7 +76,7 @@ fn the_leaders_assignment_is_written_once() {
 }
 
 #[test]
-fn an_assignment_that_fits_no_record_is_refused() {
+fn an_assignment_too_large_for_a_record_is_rejected() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let request = RequestId(99);
@@ -96,7 +96,7 @@ fn an_assignment_that_fits_no_record_is_refused() {
 }
 
 #[test]
-fn a_sync_is_fenced() {
+fn a_sync_with_a_wrong_generation_member_or_protocol_is_rejected() {
     let mut bench = Bench::stable(&["a"]);
     let old = bench.sync("a", 0, &[]);
     assert_eq!(
@@ -126,7 +126,7 @@ fn a_sync_is_fenced() {
 }
 
 #[test]
-fn a_sync_while_members_rejoin_says_so() {
+fn a_sync_during_the_join_phase_gets_rebalance_in_progress() {
     let mut bench = Bench::stable(&["a"]);
     bench.join(newcomer("b"));
     let a = bench.sync("a", 1, &["a"]);
@@ -137,7 +137,7 @@ fn a_sync_while_members_rejoin_says_so() {
 }
 
 #[test]
-fn a_heartbeat_is_fenced() {
+fn a_heartbeat_with_a_wrong_generation_or_member_is_rejected() {
     let mut bench = Bench::stable(&["a", "b"]);
     assert_eq!(bench.heartbeat("a", 2), Ok(()));
     assert_eq!(
@@ -148,14 +148,14 @@ fn a_heartbeat_is_fenced() {
 }
 
 #[test]
-fn a_heartbeat_before_the_sync_is_well() {
+fn a_heartbeat_before_the_sync_succeeds() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     assert_eq!(bench.heartbeat("a", 1), Ok(()));
 }
 
 #[test]
-fn commits_are_fenced() {
+fn a_commit_with_a_wrong_generation_or_member_is_rejected() {
     let mut bench = Bench::stable(&["a"]);
     let mut check = |member_id: &str, generation: i32| {
         let committer = CommitIdentity {
@@ -172,7 +172,7 @@ fn commits_are_fenced() {
 }
 
 #[test]
-fn anybody_commits_to_an_empty_group_without_a_generation() {
+fn an_empty_group_accepts_commits_without_a_generation() {
     let mut bench = Bench::new();
     let mut nobody = CommitIdentity {
         member_id: "",
@@ -208,7 +208,7 @@ fn a_member_commits_while_others_rejoin_but_not_before_its_sync() {
 }
 
 #[test]
-fn a_group_out_of_the_log_is_the_group_that_was_stored() {
+fn a_group_restored_from_the_log_matches_the_stored_group() {
     let mut bench = Bench::new();
     bench.join(static_newcomer("i", "a"));
     let b = bench.join(newcomer("b"));

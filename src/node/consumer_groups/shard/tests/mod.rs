@@ -188,7 +188,7 @@ async fn a_coordinator_that_was_replaced_returns_no_offsets() {
 }
 
 #[tokio::test]
-async fn a_follower_sends_everybody_away() {
+async fn a_follower_rejects_group_requests() {
     let stage = Stage::over(Arc::default());
     let answer = stage.commit(0, 1).await;
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
@@ -232,7 +232,7 @@ async fn commits_that_wait_go_into_one_batch() {
 }
 
 #[tokio::test]
-async fn the_next_leader_goes_on_where_this_one_ended() {
+async fn a_new_leader_resumes_from_the_previous_leaders_state() {
     let first = Stage::leading();
     first.commit(0, 1).await.unwrap();
     first.commit(0, 2).await.unwrap();
@@ -289,7 +289,7 @@ async fn a_follower_reads_the_log_again_if_it_may_have_missed_a_tombstone() {
 }
 
 #[tokio::test]
-async fn who_waits_when_leadership_ends_is_sent_away() {
+async fn pending_requests_fail_when_leadership_ends() {
     let stage = Stage::leading();
     stage.offset(0).await.unwrap();
     stage.log.set(Mode::Hold);
@@ -307,7 +307,7 @@ async fn who_waits_when_leadership_ends_is_sent_away() {
 }
 
 #[tokio::test]
-async fn leadership_that_was_lost_and_regained_is_loaded_again() {
+async fn regaining_leadership_reloads_the_log() {
     let stage = Stage::leading();
     stage.commit(0, 1).await.unwrap();
     let elsewhere = Stage::over(Arc::clone(&stage.log));
@@ -357,7 +357,7 @@ async fn an_append_that_seemed_to_fail_is_found_in_the_log() {
 }
 
 #[tokio::test]
-async fn the_next_append_finds_what_was_in_doubt_before_it() {
+async fn the_next_append_applies_an_earlier_one_that_timed_out_but_was_stored() {
     let stage = Stage::leading();
     stage.log.hide_movement();
     stage
@@ -398,7 +398,7 @@ async fn a_partition_that_cannot_be_read_is_loading() {
 }
 
 #[tokio::test]
-async fn a_foreign_record_does_not_stop_the_loading() {
+async fn an_unknown_record_type_does_not_stop_loading() {
     let log = Arc::new(MemoryLog::default());
     log.lead(1);
     log.put(Some(b"\x00\x09later"), Some(b"kind"));
@@ -421,7 +421,7 @@ async fn the_driver_fires_timers() {
 }
 
 #[tokio::test]
-async fn a_closed_shard_sends_everybody_away() {
+async fn a_closed_shard_rejects_requests() {
     let stage = Stage::leading();
     stage.commit(0, 1).await.unwrap();
     let shard = Arc::clone(&stage.shard);

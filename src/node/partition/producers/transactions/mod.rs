@@ -142,11 +142,13 @@ impl ProducerTable {
         Ok(SequenceCheck::Fresh)
     }
 
-    /// The first offset of the producer's open transaction.
+    /// The first offset of the producer's open transaction. `None` if no transaction is open.
     pub fn transaction_start(&self, producer_id: i64) -> Option<i64> {
         self.by_id.get(&producer_id)?.transaction.first_offset
     }
 
+    /// Captures the producer's transaction state, so that [`Self::check_transaction`] can detect a
+    /// later marker.
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         let producer = self.by_id.get(&producer_id);
         let open = producer.filter(|producer| producer.transaction.first_offset.is_some());
@@ -158,7 +160,8 @@ impl ProducerTable {
 
     /// Checks a new batch of an idempotent producer. `guard` belongs to a transactional batch. If a
     /// marker was written since the guard was taken, the client has to repeat its request: the batch
-    /// may be the first one of the next transaction.
+    /// may be the first one of the next transaction. That fails with `NotEnoughReplicas`. A
+    /// non-transactional batch in an open transaction gets `InvalidTxnState`.
     pub fn check_transaction(
         &self,
         producer_id: i64,
@@ -209,7 +212,7 @@ impl ProducerTable {
         }
     }
 
-    /// The smallest first offset of an open transaction.
+    /// The smallest first offset of an open transaction. `None` if no transaction is open.
     pub fn first_unstable(&self) -> Option<i64> {
         self.transactions.open.first().copied()
     }
@@ -231,7 +234,8 @@ impl ProducerTable {
         found
     }
 
-    /// Reads what [`ProducerTransaction::encode`] and [`Transactions::encode`] have written.
+    /// Reads what [`ProducerTransaction::encode`] and [`Transactions::encode`] have written. Fails if
+    /// the bytes are truncated.
     pub(super) fn decode_transactions(&mut self, bytes: &mut Bytes) -> io::Result<()> {
         for producer in self.by_id.values_mut() {
             producer.transaction = ProducerTransaction::decode(bytes)?;

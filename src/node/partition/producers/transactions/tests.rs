@@ -58,7 +58,7 @@ fn a_commit_makes_records_stable() {
 }
 
 #[test]
-fn an_abort_is_listed_where_its_records_are() {
+fn an_aborted_transaction_is_listed_for_ranges_that_overlap_it() {
     let mut table = opened();
     append(&mut table, 8, 11);
     append(&mut table, PRODUCER, 12);
@@ -71,7 +71,9 @@ fn an_abort_is_listed_where_its_records_are() {
     table.end_transaction(&later, 14);
     let firsts = |table: &ProducerTable, from, end| {
         let aborted = table.aborted_between(from, end).into_iter();
-        aborted.map(|it| it.first_offset).collect::<Vec<_>>()
+        aborted
+            .map(|transaction| transaction.first_offset)
+            .collect::<Vec<_>>()
     };
     assert_eq!(firsts(&table, 0, 100), [10, 11]);
     assert!(firsts(&table, 0, 10).is_empty());
@@ -137,7 +139,7 @@ fn the_next_transaction_continues_the_sequence() {
 }
 
 #[test]
-fn a_batch_from_before_a_marker_opens_nothing() {
+fn a_batch_verified_before_a_marker_is_rejected_after_it() {
     let mut table = opened();
     let guard = table.transaction_guard(PRODUCER);
     assert!(guard.is_open(0) && !guard.is_open(1));
@@ -154,7 +156,7 @@ fn a_batch_from_before_a_marker_opens_nothing() {
 }
 
 #[test]
-fn a_marker_without_a_transaction_counts_for_later_batches() {
+fn a_marker_without_an_open_transaction_still_invalidates_earlier_guards() {
     let mut table = ProducerTable::default();
     let guard = table.transaction_guard(PRODUCER);
     table.end_transaction(&marker(TransactionResult::Abort), 5);
@@ -248,13 +250,14 @@ proptest! {
         let end = events.len() as i64;
         let stable = table.first_unstable().unwrap_or(end);
         let aborted = table.aborted_between(0, stable);
-        prop_assert!(aborted.is_sorted_by_key(|it| it.first_offset));
+        prop_assert!(aborted.is_sorted_by_key(|transaction| transaction.first_offset));
         let outcomes = outcomes(&events);
         let open = outcomes.iter().find(|record| record.2.is_none());
         prop_assert_eq!(stable, open.map_or(end, |record| record.1));
         for (producer, offset, result) in outcomes {
-            let is_aborted = aborted.iter().any(|it| {
-                it.producer_id == producer && (it.first_offset..it.last_offset).contains(&offset)
+            let is_aborted = aborted.iter().any(|transaction| {
+                transaction.producer_id == producer
+                    && (transaction.first_offset..transaction.last_offset).contains(&offset)
             });
             if offset < stable {
                 prop_assert_eq!(is_aborted, result == Some(TransactionResult::Abort));

@@ -64,8 +64,9 @@ impl FetchSessions {
         }
     }
 
-    /// Applies a request to its session. Afterwards the request names all partitions of the
-    /// session. Returns `None` if the response belongs to no session.
+    /// Applies a request to its session. Afterwards the request names all partitions of the session.
+    /// Returns `None` if the response belongs to no session. Fails if the session is unknown, its
+    /// epoch is wrong, or it mixes topic names and ids.
     pub fn begin(
         &mut self,
         version: i16,

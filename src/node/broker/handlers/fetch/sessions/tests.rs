@@ -191,7 +191,7 @@ fn a_session_without_partitions_ends() {
 }
 
 #[test]
-fn only_partitions_with_news_are_sent() {
+fn only_changed_partitions_are_sent() {
     let mut stage = Stage::new();
     let id = stage.start(2);
     assert_eq!(stage.answer(id, vec![data(0, 5), data(1, 0)]), [0, 1]);
@@ -211,7 +211,7 @@ fn only_partitions_with_news_are_sent() {
 }
 
 #[test]
-fn an_error_is_repeated_and_its_end_is_sent() {
+fn a_partition_is_sent_while_it_has_an_error_and_once_after_it_recovers() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     let lost = PartitionData::default()
@@ -229,7 +229,7 @@ fn an_error_is_repeated_and_its_end_is_sent() {
 }
 
 #[test]
-fn an_empty_response_keeps_the_session_and_what_was_to_be_sent() {
+fn an_empty_response_keeps_the_session_and_its_unsent_changes() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     assert_eq!(stage.answer(id, Vec::new()), [0; 0]);
@@ -237,7 +237,7 @@ fn an_empty_response_keeps_the_session_and_what_was_to_be_sent() {
 }
 
 #[test]
-fn a_response_to_a_session_that_went_on_is_refused() {
+fn a_response_for_a_stale_session_epoch_is_rejected() {
     let mut stage = Stage::new();
     let mut request = asks(0, 0, &[(0, 0)]);
     let slow = stage.begin(&mut request).unwrap().unwrap();
@@ -259,7 +259,7 @@ fn partitions_whose_records_were_sent_are_read_last() {
 }
 
 #[test]
-fn the_epoch_after_the_highest_is_1() {
+fn the_session_epoch_wraps_to_1() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     stage.sessions.sessions.get_mut(&id).unwrap().epoch = i32::MAX;
@@ -284,7 +284,7 @@ fn a_young_session_is_not_evicted() {
 }
 
 #[test]
-fn the_session_that_was_unused_for_longest_is_evicted() {
+fn the_least_recently_used_session_is_evicted() {
     let (mut stage, ids) = full_stage();
     stage.now += Duration::from_secs(1);
     for id in ids.iter().filter(|id| **id != ids[7]) {
@@ -331,8 +331,10 @@ type Wanted = BTreeMap<i32, i64>;
 
 /// The request that changes the partitions of a session from `old` to `new`.
 fn change(session: SessionEpoch, old: &Wanted, new: &Wanted) -> FetchRequest {
-    let changed = new.iter().filter(|(index, it)| old.get(index) != Some(it));
-    let changed: Vec<(i32, i64)> = changed.map(|(index, it)| (*index, *it)).collect();
+    let changed = new
+        .iter()
+        .filter(|(index, offset)| old.get(index) != Some(offset));
+    let changed: Vec<(i32, i64)> = changed.map(|(index, offset)| (*index, *offset)).collect();
     let gone = old.keys().filter(|index| !new.contains_key(index));
     let gone: Vec<i32> = gone.copied().collect();
     forgets(asks(session.id, session.epoch, &changed), &gone)
@@ -341,7 +343,7 @@ fn change(session: SessionEpoch, old: &Wanted, new: &Wanted) -> FetchRequest {
 proptest! {
     /// The client's view grows from changes only, and equals what full responses would say.
     #[test]
-    fn changes_say_the_same_as_full_requests(
+    fn incremental_fetches_are_equivalent_to_full_fetches(
         steps in prop::collection::vec(prop::collection::btree_map(0..6, 0..3_i64, 0..6), 1..20),
         watermarks in prop::collection::vec(prop::array::uniform6(0..3_i64), 20),
     ) {
@@ -354,7 +356,7 @@ proptest! {
             prop_assert_eq!(named(&request).into_iter().collect::<Wanted>(), new.clone());
             let full = new.keys().map(|index| (*index, watermarks[*index as usize]));
             let full: Wanted = full.collect();
-            let mut response = response(full.iter().map(|(index, it)| data(*index, *it)).collect());
+            let mut response = response(full.iter().map(|(index, offset)| data(*index, *offset)).collect());
             old = new;
             let Some(next) = begun else {
                 prop_assert!(old.is_empty());

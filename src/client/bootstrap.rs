@@ -33,7 +33,8 @@ fn reasons(errors: &[CallError]) -> String {
     errors.join("; ")
 }
 
-/// Parses `HOST:PORT,HOST:PORT`. Prefers IPv4 if a host has both address families.
+/// Parses `HOST:PORT,HOST:PORT`. Prefers IPv4 if a host has both address families. Fails if the list is
+/// empty, or if an address is invalid or cannot be resolved.
 pub async fn parse(text: &str) -> Result<Vec<SocketAddr>, BootstrapError> {
     let mut addrs = Vec::new();
     for word in text
@@ -59,11 +60,11 @@ async fn parse_one(word: &str) -> Result<SocketAddr, BootstrapError> {
     resolve(host, port).await.ok_or_else(wrong)
 }
 
-/// Returns the first broker that answers and knows a controller, with its view of the cluster
-/// (without topics). `timeout` applies to each broker.
+/// Returns the first broker that answers and knows a controller, with its view of the cluster (without
+/// topics). `timeout` applies to each broker.
 ///
-/// A broker without a connection to the majority may know no controller. It is returned only if no
-/// other broker soon answers with a controller.
+/// A broker without a connection to the majority may know no controller. It is returned only if no other
+/// broker soon answers with a controller. Fails if the list is empty or no broker answers.
 pub async fn any(
     bootstrap: &[SocketAddr],
     timeout: Duration,
@@ -102,7 +103,10 @@ async fn view_of(addr: SocketAddr, timeout: Duration) -> Result<(Admin, ClusterV
 /// Waits until the brokers that answer list a new topic, for at most [`LISTING_TIMEOUT`]. Apache Kafka
 /// confirms the creation before its brokers know the topic.
 pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
-    let lacks = |view: ClusterView| view.topic(topic).is_none_or(|it| it.error.is_some());
+    let lacks = |view: ClusterView| {
+        view.topic(topic)
+            .is_none_or(|listed| listed.error.is_some())
+    };
     let listed = brokers.iter().map(async |addr| {
         let mut polls = tokio::time::interval(SLOW);
         while metadata(*addr, Some(&[topic]), LISTING_TIMEOUT)
@@ -116,7 +120,8 @@ pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
     drop(tokio::time::timeout(LISTING_TIMEOUT, futures::future::join_all(listed)).await);
 }
 
-/// Connects to the controller, which creates and deletes topics.
+/// Connects to the controller, which creates and deletes topics. Uses any broker if no controller is known.
+/// Fails if no broker answers, or if the controller is unreachable.
 pub async fn controller(
     bootstrap: &[SocketAddr],
     timeout: Duration,
@@ -144,7 +149,7 @@ mod tests {
     const SOON: Duration = Duration::from_secs(5);
 
     #[tokio::test]
-    async fn a_list_is_read_and_a_wrong_word_is_named() {
+    async fn a_bootstrap_list_is_parsed_and_an_invalid_address_is_reported() {
         let addrs = parse("127.0.0.1:9092, localhost:9192").await.unwrap();
         assert_eq!(addrs[0], "127.0.0.1:9092".parse().unwrap());
         assert!(addrs[1].ip().is_loopback());
@@ -154,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_that_answers_is_taken() {
+    async fn the_first_broker_that_responds_is_chosen() {
         let mut cluster = FakeCluster::start(3).await;
         cluster.kill(1).await;
         let addrs = cluster.addrs();
@@ -167,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_knows_no_controller_is_taken_only_alone() {
+    async fn a_broker_without_a_controller_is_chosen_only_as_a_fallback() {
         let cut_off = FakeCluster::start(1).await;
         cut_off.forget_controller();
         let healthy = FakeCluster::start(1).await;
@@ -177,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_silent_one_does_not_hold_up_the_others() {
+    async fn an_unresponsive_broker_does_not_block_bootstrap() {
         let cluster = FakeCluster::start(3).await;
         let addrs = cluster.addrs();
         cluster.mute(1);

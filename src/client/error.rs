@@ -86,6 +86,7 @@ impl ErrorCode {
         (code != 0).then_some(Self(code))
     }
 
+    /// Returns every code other than 0 as an error.
     pub fn check(code: i16) -> Result<(), Self> {
         Self::of(code).map_or(Ok(()), Err)
     }
@@ -106,6 +107,7 @@ impl ErrorCode {
         name
     }
 
+    /// Whether the broker rejected a batch because of its size.
     pub fn is_too_large(self) -> bool {
         matches!(self, Self::MESSAGE_TOO_LARGE | Self::RECORD_LIST_TOO_LARGE)
     }
@@ -169,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_has_its_name_and_its_number() {
+    fn an_error_code_displays_its_name_and_number() {
         assert_eq!(ErrorCode(6).to_string(), "NotLeaderOrFollower (6)");
         assert_eq!(ErrorCode(4711).to_string(), "error 4711");
         assert_eq!(ErrorCode::of(0), None);
@@ -178,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_brokers_no_carries_its_words() {
+    fn a_broker_error_displays_its_message() {
         let error = CallError::Broker {
             addr: "127.0.0.1:9092".parse().unwrap(),
             code: ErrorCode(36),

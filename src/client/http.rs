@@ -45,7 +45,8 @@ pub enum HttpError {
     TooLarge { addr: SocketAddr },
 }
 
-/// Sends a GET request and returns the status code and the body.
+/// Sends a GET request and returns the status code and the body. Fails on an invalid path, a connection
+/// error, a timeout or an oversized body, but not on an error status.
 pub async fn get(
     addr: SocketAddr,
     path: &str,
@@ -55,7 +56,8 @@ pub async fn get(
     within(addr, timeout, exchange(addr, request)).await
 }
 
-/// Sends JSON in a POST request and returns the status code and the body.
+/// Sends JSON in a POST request and returns the status code and the body. Fails on an invalid path, a
+/// connection error, a timeout or an oversized body, but not on an error status.
 pub async fn post(
     addr: SocketAddr,
     path: &str,
@@ -122,6 +124,7 @@ pub struct HttpConnection {
 }
 
 impl HttpConnection {
+    /// Fails if the connection is refused or times out.
     pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, HttpError> {
         let (sender, connection) = within(addr, timeout, connect(addr)).await?;
         let mut driver = JoinSet::new();
@@ -134,7 +137,8 @@ impl HttpConnection {
         })
     }
 
-    /// Sends a GET request and returns the status code and the body.
+    /// Sends a GET request and returns the status code and the body. Fails on an invalid path, a connection
+    /// error, a timeout or an oversized body, but not on an error status.
     pub async fn get(&mut self, path: &str, timeout: Duration) -> Result<(u16, Bytes), HttpError> {
         let addr = self.addr;
         let request = request(
@@ -219,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_status_and_a_body_come_back() {
+    async fn a_request_returns_the_status_and_the_body() {
         let reply = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 9\r\n\r\nnot ready";
         let (asked, answer) = ask("/health/ready", reply).await;
         assert!(asked.starts_with("GET /health/ready HTTP/1.1\r\nhost: 127.0.0.1:"));
@@ -258,13 +262,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cut_body_is_no_answer() {
+    async fn a_truncated_body_is_an_error() {
         let (_, answer) = ask("/", b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nabc").await;
         assert!(matches!(answer, Err(HttpError::Exchange { .. })));
     }
 
     #[tokio::test]
-    async fn too_large_a_body_is_refused() {
+    async fn an_oversized_body_is_rejected() {
         let mut reply = b"HTTP/1.1 200 OK\r\ncontent-length: 16777217\r\n\r\n".to_vec();
         reply.resize(reply.len() + MAX_BODY + 1, b'x');
         let (_, answer) = ask("/", &reply).await;
@@ -272,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silence_ends_at_the_deadline() {
+    async fn a_request_to_an_unresponsive_server_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let answer = get(addr, "/", Duration::from_millis(20)).await;
@@ -280,7 +284,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_there_is_a_refusal() {
+    async fn a_port_without_a_listener_is_a_connect_error() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         drop(listener);
@@ -291,7 +295,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_conversation_asks_twice_over_one_connection_and_ends_with_it() {
+    async fn a_keep_alive_connection_is_reused_until_the_server_closes_it() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let serve = async {
@@ -319,7 +323,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_conversation_with_somebody_silent_ends_at_the_deadline() {
+    async fn a_keep_alive_request_to_an_unresponsive_server_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let mut conversation = HttpConnection::open(addr, SOON).await.unwrap();

@@ -34,7 +34,7 @@ mod tests {
 
     /// The values from Kafka's own tests.
     #[test]
-    fn the_hash_is_kafkas() {
+    fn the_key_hash_matches_kafkas_murmur2() {
         for (key, hash) in [
             ("21", -973_932_308),
             ("foobar", -790_332_482),

@@ -27,12 +27,13 @@ pub struct BrokerProfile {
 }
 
 impl BrokerProfile {
-    /// Applies to all later connections of this process to the address.
+    /// Sets the profile for all later connections of this process to `addr`.
     pub fn register(self, addr: SocketAddr) {
         let mut profiles = PROFILES.write().unwrap_or_else(PoisonError::into_inner);
         profiles.insert(addr, self);
     }
 
+    /// The profile registered for `addr`, or the default.
     pub(super) fn of(addr: SocketAddr) -> Self {
         let profiles = PROFILES.read().unwrap_or_else(PoisonError::into_inner);
         profiles.get(&addr).cloned().unwrap_or_default()
@@ -49,12 +50,13 @@ pub trait ResponseObserver: std::fmt::Debug + Send + Sync {
     );
 }
 
-/// Applies to all later connections of this process to the address. Replaces an earlier observer.
+/// Sets the observer for all later connections of this process to `addr`. Replaces an earlier one.
 pub fn set_observer(addr: SocketAddr, observer: Arc<dyn ResponseObserver>) {
     let mut observers = OBSERVERS.write().unwrap_or_else(PoisonError::into_inner);
     observers.insert(addr, observer);
 }
 
+/// `None` unless [`set_observer`] was called for this address.
 pub(super) fn observer(addr: SocketAddr) -> Option<Arc<dyn ResponseObserver>> {
     let observers = OBSERVERS.read().unwrap_or_else(PoisonError::into_inner);
     observers.get(&addr).cloned()

@@ -78,7 +78,7 @@ fn replicas_on(node: NodeId, view: &ClusterView) -> Vec<PartitionStatus> {
         let hosted = topic
             .partitions
             .iter()
-            .filter(move |it| it.replicas.contains(&node));
+            .filter(move |partition| partition.replicas.contains(&node));
         hosted.map(move |partition| PartitionStatus {
             topic: topic.name.clone(),
             topic_id: topic.id.unwrap_or(from_name),
@@ -120,9 +120,14 @@ async fn read_offsets(
         .with_replica_id(replica_id.into())
         .with_topics(topics.collect());
     for topic in admin.call(request).await.ok()?.topics {
-        for found in topic.partitions.iter().filter(|it| it.error_code == 0) {
+        for found in topic
+            .partitions
+            .iter()
+            .filter(|partition| partition.error_code == 0)
+        {
             let key = (topic.name.as_str(), found.partition_index as u32);
-            let at = replicas.binary_search_by(|it| (it.topic.as_str(), it.partition).cmp(&key));
+            let at = replicas
+                .binary_search_by(|replica| (replica.topic.as_str(), replica.partition).cmp(&key));
             let replica = &mut replicas[at.ok()?];
             replica.log_end = found.offset;
             if replica_id == CONSUMER {

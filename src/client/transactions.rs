@@ -33,7 +33,7 @@ pub struct TransactionalProducer {
     pub identity: ProducerIdentity,
 }
 
-/// Fences the producers that have used this transactional id before.
+/// An InitProducerId request, which fences earlier producers with this transactional id.
 pub fn init_request(id: &TransactionalId, timeout: Duration) -> InitProducerIdRequest {
     InitProducerIdRequest::default()
         .with_transactional_id(Some(id.clone()))
@@ -64,6 +64,7 @@ impl TransactionalProducer {
             .with_group_id(group_id(group))
     }
 
+    /// Adds the transactional id to a request, and picks the version for this transaction protocol.
     pub fn produce(&self, request: ProduceRequest) -> InVersion<ProduceRequest> {
         self.versioned(request.with_transactional_id(Some(self.id.clone())), 12)
     }

@@ -140,6 +140,7 @@ impl Bug {
         value.get_name().to_owned()
     }
 
+    /// Reverses [`Self::name`]; `None` for an unknown name.
     pub fn named(name: &str) -> Option<Self> {
         Self::from_str(name, false).ok()
     }

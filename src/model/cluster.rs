@@ -67,6 +67,7 @@ pub struct NodePorts {
 }
 
 impl NodePorts {
+    /// The port of a service; `None` if the node does not run it.
     pub fn of(&self, service: Service) -> Option<u16> {
         match service {
             Service::Kafka => Some(self.kafka),
@@ -143,6 +144,7 @@ pub struct ClientListener {
 }
 
 impl ClientListener {
+    /// Relays on `address`, without ports yet.
     pub fn on(address: Ipv4Addr) -> Self {
         Self {
             address,
@@ -151,6 +153,7 @@ impl ClientListener {
         }
     }
 
+    /// The bootstrap servers of the relays, as `HOST:PORT,HOST:PORT`.
     pub fn bootstrap(&self) -> String {
         let addresses = self
             .ports
@@ -161,6 +164,7 @@ impl ClientListener {
 }
 
 impl ClusterSpec {
+    /// The bootstrap servers for clients: the relays if there are any, otherwise the nodes.
     pub fn bootstrap(&self) -> String {
         let relays = self.client_links.as_ref();
         relays.map_or_else(|| self.ports.bootstrap(), ClientListener::bootstrap)
@@ -169,7 +173,9 @@ impl ClusterSpec {
     /// The port on 127.0.0.1 at which clients reach a node.
     pub fn advertised_port(&self, node: NodeId) -> u16 {
         let relays = self.client_links.as_ref();
-        relays.map_or(self.ports.of(node).kafka, |it| it.ports[node.position()])
+        relays.map_or(self.ports.of(node).kafka, |links| {
+            links.ports[node.position()]
+        })
     }
 
     pub fn nodes(&self) -> usize {

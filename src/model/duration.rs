@@ -15,6 +15,8 @@ const UNITS: [f64; 5] = [3600.0, 60.0, 1.0, 0.001, 1.0];
 #[error("{0}: expected a duration such as 200ms, 10s, 1m30s or 2h")]
 pub struct DurationError(pub String);
 
+/// Parses text such as `500ms` or `1m30s`; a bare number means seconds. Fails on an invalid number, an
+/// unknown unit, or units that are not in descending order.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     read(text).ok_or_else(|| DurationError(text.to_owned()))
 }
@@ -63,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_unit_is_read() {
+    fn every_duration_unit_is_parsed() {
         let read = |text| parse_duration(text).unwrap();
         assert_eq!(read("200ms"), Duration::from_millis(200));
         assert_eq!(read("10s"), Duration::from_secs(10));
@@ -74,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn units_follow_each_other_from_long_to_short() {
+    fn combined_units_must_be_in_descending_order() {
         let read = |text| parse_duration(text).unwrap();
         assert_eq!(read("1m30s"), Duration::from_secs(90));
         assert_eq!(read("1h5ms"), Duration::from_millis(3_600_005));
@@ -85,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_alone_is_seconds() {
+    fn a_number_without_a_unit_means_seconds() {
         let read = |text| parse_duration(text).unwrap();
         assert_eq!(read("10"), Duration::from_secs(10));
         assert_eq!(read("1.5"), Duration::from_millis(1500));
@@ -93,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_duration_is_refused() {
+    fn invalid_durations_are_rejected() {
         for text in [
             "", "s", "-1s", "-1", "1.", "1e3", "+1s", ".s", "1..5s", "1e3s", "infs", "nanms",
             "1 s", "10d", "9s9",
@@ -105,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_whole_unit_is_shown() {
+    fn a_duration_is_formatted_in_the_largest_whole_unit() {
         let show = |micros| show_duration(Duration::from_micros(micros));
         assert_eq!(show(200_000), "200ms");
         assert_eq!(show(1_500_000), "1500ms");
@@ -117,13 +119,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_is_read_again(micros in 0u64..100_000_000_000) {
+        fn formatted_durations_round_trip(micros in 0u64..100_000_000_000) {
             let duration = Duration::from_micros(micros);
             prop_assert_eq!(parse_duration(&show_duration(duration)), Ok(duration));
         }
 
         #[test]
-        fn any_text_gets_an_answer(text in "\\PC{0,20}") {
+        fn parsing_arbitrary_text_does_not_panic(text in "\\PC{0,20}") {
             let _ = parse_duration(&text);
         }
     }

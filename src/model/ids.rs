@@ -18,7 +18,7 @@ impl NodeId {
         self.0 as i32
     }
 
-    /// `None` for ids that no node can have.
+    /// `None` for 0 and negative ids, such as Kafka's -1 for "no leader".
     pub fn from_broker_id(id: i32) -> Option<Self> {
         u64::try_from(id).ok().filter(|id| *id > 0).map(Self)
     }
@@ -101,6 +101,7 @@ impl GroupId {
     /// Length of [`GroupId::to_bytes`].
     pub const LEN: usize = 20;
 
+    /// The Raft group of a partition. Panics on the zero topic id, which belongs to the metadata group.
     pub fn partition(topic: TopicId, partition: u32) -> Self {
         assert!(
             !topic.0.is_nil(),
@@ -161,6 +162,7 @@ impl MemberId {
         NodeId(self.0 & ((1 << NODE_BITS) - 1))
     }
 
+    /// The metadata log index at which the node got the replica; 0 for an initial replica.
     pub fn joined_at(self) -> u64 {
         self.0 >> NODE_BITS
     }
@@ -180,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn group_id_survives_its_bytes() {
+    fn group_id_encoding_round_trips() {
         let group = GroupId::partition(TopicId::random(), 7);
         assert_eq!(GroupId::from_bytes(&group.to_bytes()), Some(group));
         assert_eq!(GroupId::from_bytes(&group.to_bytes()[1..]), None);
@@ -188,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn node_id_reads_both_spellings() {
+    fn node_id_parses_with_and_without_its_prefix() {
         assert_eq!("2".parse(), Ok(NodeId(2)));
         assert_eq!("node-2".parse(), Ok(NodeId(2)));
         assert!("node-x".parse::<NodeId>().is_err());

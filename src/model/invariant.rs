@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_spell_an_invariant_by_its_name() {
+    fn an_invariant_is_serialized_as_its_name() {
         for invariant in Invariant::ALL {
             let text = serde_json::to_string(&invariant).unwrap();
             assert_eq!(text, format!("\"{}\"", invariant.name()));

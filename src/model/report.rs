@@ -67,6 +67,7 @@ pub enum NodeExit {
 }
 
 impl NodeExit {
+    /// The process exit code.
     pub fn code(self) -> u8 {
         self as u8
     }

@@ -29,7 +29,8 @@ pub enum SealError {
     Checksum { found: u32, actual: u32 },
 }
 
-/// Returns the text of a state file: the content with its format version and checksum.
+/// Returns the text of a state file: the content with its format version and checksum. Fails if the content
+/// cannot be serialized as JSON.
 pub fn seal<T: Serialize>(content: &T) -> Result<String, SealError> {
     let content = serde_json::to_string(content)?;
     let crc32c = crc32c::crc32c(content.as_bytes());
@@ -41,7 +42,8 @@ pub fn seal<T: Serialize>(content: &T) -> Result<String, SealError> {
     Ok(serde_json::to_string(&sealed)? + "\n")
 }
 
-/// Checks a text that [`seal`] made and returns its content.
+/// Checks a text that [`seal`] made and returns its content. Fails on invalid JSON, another format version or
+/// a wrong checksum.
 pub fn unseal<T: DeserializeOwned>(text: &str) -> Result<T, SealError> {
     let sealed: StateFile = serde_json::from_str(text)?;
     if sealed.version != VERSION {
@@ -64,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn content_survives_the_seal() {
+    fn state_file_content_round_trips() {
         let text = seal(&vec![1, 2, 3]).unwrap();
         assert_eq!(unseal::<Vec<i32>>(&text).unwrap(), [1, 2, 3]);
     }
@@ -79,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_file_is_refused() {
+    fn a_truncated_file_is_rejected() {
         let text = seal(&vec![1, 2, 3]).unwrap();
         assert!(matches!(
             unseal::<Vec<i32>>(&text[..text.len() / 2]),

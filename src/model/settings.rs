@@ -87,12 +87,14 @@ pub struct InternalTopicSettings {
 pub struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    /// Parses `KEY=VALUE` words. The last value of a key wins.
+    /// Parses `KEY=VALUE` words. The last value of a key wins. Fails on a word without `=`, an unknown key or
+    /// an invalid value.
     pub fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, SettingError> {
         Self::parse_for(&Engine::Own, words)
     }
 
-    /// Like [`Self::parse`]. Other engines check their keys and values themselves.
+    /// Like [`Self::parse`]. Other engines check their keys and values themselves. Also fails if the engine
+    /// takes no settings.
     pub fn parse_for<'a>(
         engine: &Engine,
         words: impl IntoIterator<Item = &'a str>,
@@ -128,6 +130,7 @@ impl Settings {
         self.0.extend(newer.0.clone());
     }
 
+    /// Fails if the key is unknown or the value is not allowed for it.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), SettingError> {
         let Some((_, allowed)) = KEYS.iter().find(|(known, _)| *known == key) else {
             let known: Vec<&str> = KEYS.iter().map(|(key, _)| *key).collect();
@@ -243,6 +246,7 @@ impl Settings {
         Duration::from_millis(self.number("election.delay.ms", 0))
     }
 
+    /// Whether topics without `searchable.enabled` are searchable.
     pub fn search_default(&self) -> bool {
         self.flag("search.default", false)
     }
@@ -296,6 +300,7 @@ impl Settings {
         }
     }
 
+    /// The planted bug to activate; `None` if the setting `bug` names none.
     #[cfg(feature = "planted-bugs")]
     pub fn bug(&self) -> Option<super::Bug> {
         super::Bug::named(self.0.get("bug")?)
@@ -318,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_does_not_fit_says_what_would() {
+    fn the_error_for_an_invalid_value_states_the_allowed_values() {
         let error = Settings::parse(["storage.sync=maybe"]).unwrap_err();
         assert_eq!(
             error.to_string(),
@@ -359,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_accepts_something() {
+    fn every_setting_accepts_at_least_one_sample_value() {
         for (key, allowed) in KEYS {
             let accepted = ["true", "always", "1", "4194304", "ack-at-append"]
                 .iter()
@@ -370,7 +375,7 @@ mod tests {
 
     #[cfg(feature = "planted-bugs")]
     #[test]
-    fn a_bug_is_planted_by_its_name_and_an_unknown_one_is_told_all() {
+    fn a_bug_is_selected_by_name_and_an_unknown_name_lists_the_valid_ones() {
         for name in crate::model::Bug::names() {
             let settings = Settings::parse([format!("bug={name}").as_str()]).unwrap();
             assert_eq!(settings.bug(), crate::model::Bug::named(&name));
@@ -382,7 +387,7 @@ mod tests {
 
     #[cfg(not(feature = "planted-bugs"))]
     #[test]
-    fn a_build_without_the_feature_knows_no_bugs() {
+    fn a_build_without_planted_bugs_rejects_the_bug_setting() {
         let words = Settings::parse(["bug=ack-at-append"]).unwrap_err();
         assert!(matches!(words, SettingError::Unknown { .. }), "{words}");
     }

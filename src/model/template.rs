@@ -36,6 +36,7 @@ impl LineError {
     }
 }
 
+/// Fails with the line number if the text is not TOML or does not match `T`.
 pub fn parse_toml<T: DeserializeOwned>(file: &str) -> Result<T, LineError> {
     toml::from_str(file).map_err(|error| {
         let offset = error.span().map_or(0, |span| span.start);
@@ -43,7 +44,7 @@ pub fn parse_toml<T: DeserializeOwned>(file: &str) -> Result<T, LineError> {
     })
 }
 
-/// Deserializes a time limit such as `"30s"`.
+/// Deserializes a time limit such as `"30s"`. Fails unless it is a duration above 0 and at most 5 minutes.
 pub fn time_limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
     let limit = parse_duration(&String::deserialize(deserializer)?).map_err(D::Error::custom)?;
     if limit.is_zero() || limit > Duration::from_mins(5) {
@@ -78,6 +79,7 @@ impl Template {
         Err(LineError::at(file, start + within.unwrap_or(0), message))
     }
 
+    /// Replaces each placeholder with the result of `value` for its name.
     pub fn fill(&self, value: impl Fn(&str) -> String) -> String {
         let replace = |found: &Captures| match (found.name("name"), found.name("text")) {
             (Some(name), _) => value(name.as_str()),

@@ -33,7 +33,7 @@ pub struct DiskSpace {
     pub total: u64,
 }
 
-/// The space of the file system that contains `path`.
+/// The space of the file system that contains `path`. Fails if the file system does not report its size.
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     let found = rustix::fs::statvfs(path)?;
     if found.f_blocks == 0 {

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_runs_and_has_memory() {
+    fn this_process_is_reported_as_running_with_resident_memory() {
         let own = ProcessInfo::of(std::process::id()).unwrap();
         assert!(!own.is_stopped && own.resident_mib() > 1, "{own:?}");
         assert_eq!(ProcessInfo::of(u32::MAX / 2), None);

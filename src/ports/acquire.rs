@@ -33,7 +33,8 @@ pub struct AcquiredPorts {
     pub moved_by: u16,
 }
 
-/// Finds and leases the ports of a new cluster.
+/// Finds and leases the ports of a new cluster. Fails if the plan is invalid, or if every base port that
+/// `policy` tries has a taken port in its plan.
 pub fn acquire(
     locks: &PortLocks,
     nodes: usize,

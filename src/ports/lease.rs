@@ -74,9 +74,9 @@ impl PortLease {
         &self.plan
     }
 
-    /// Reserves a port for a relay in front of each node. It has the number of the node's Kafka port,
-    /// except on 127.0.0.1, where the kernel chooses one, and on 0.0.0.0, which includes the node's own
-    /// address.
+    /// Reserves a port for a relay in front of each node. It has the number of the node's Kafka port, except
+    /// on 127.0.0.1, where the kernel chooses one, and on 0.0.0.0, which includes the node's own address.
+    /// Fails if a port is taken or `ip` is not a local address.
     pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
         let ports = self.plan.0.iter().map(|node| {
             let wanted = match ip {
@@ -91,8 +91,9 @@ impl PortLease {
         ports.collect()
     }
 
-    /// Lets another engine bind the ports. Java and most other servers set SO_REUSEADDR but not
-    /// SO_REUSEPORT, so their bind succeeds only if the reservation has SO_REUSEADDR, too.
+    /// Lets another engine bind the ports. Java and most other servers set SO_REUSEADDR but not SO_REUSEPORT,
+    /// so their bind succeeds only if the reservation has SO_REUSEADDR, too. Fails if the socket option
+    /// cannot be set.
     pub fn allow_reuse(&self) -> io::Result<()> {
         let mut sockets = self.reserved.iter().flat_map(|port| &port.sockets);
         sockets.try_for_each(|socket| socket.set_reuse_address(true))
@@ -114,7 +115,8 @@ pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError>
     })
 }
 
-/// Returns all ports of a plan that are taken now. Leases none.
+/// Returns all ports of a plan that are taken now. Leases none. Fails if a port cannot be locked or bound for
+/// another reason.
 pub fn find_taken(locks: &PortLocks, plan: &PortPlan) -> Result<Vec<PortTaken>, LeaseError> {
     let available = families();
     let mut found = Vec::new();

@@ -42,7 +42,8 @@ pub enum LockAttempt {
 impl PortLocks {
     /// Opens the directory, and creates it with mode 0700 if it is missing. Its parents must exist.
     ///
-    /// All supervisors of a user must use the same path.
+    /// All supervisors of a user must use the same path. Fails if the directory cannot be created or is not
+    /// private to this user.
     pub fn open(directory: &Path) -> Result<Self, LockError> {
         match create_private(directory) {
             Ok(true) => {}
@@ -54,7 +55,8 @@ impl PortLocks {
         })
     }
 
-    /// Locks a port without waiting.
+    /// Locks a port without waiting. Fails on an I/O error of the lock file; a lock that is already held is
+    /// not an error.
     pub fn lock(&self, port: u16) -> Result<LockAttempt, LockError> {
         let path = self.directory.join(format!("{port}.lock"));
         let file = OpenOptions::new()
@@ -76,8 +78,8 @@ impl PortLocks {
     }
 }
 
-/// Creates a directory with mode 0700 if it is missing. Returns false if the path is not a
-/// directory, belongs to another user, or other users have access to it.
+/// Creates a directory with mode 0700 if it is missing. Returns false if the path is not a directory, belongs
+/// to another user, or other users have access to it. Fails if it cannot be created or inspected.
 pub fn create_private(directory: &Path) -> io::Result<bool> {
     match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -117,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_second_to_lock_learns_who_was_first() {
+    fn a_second_lock_attempt_reports_the_lock_holder() {
         let place = tempfile::tempdir().unwrap();
         let locks = PortLocks::open(&place.path().join("ports")).unwrap();
         let LockAttempt::Locked(first) = locks.lock(7).unwrap() else {

@@ -76,13 +76,14 @@ pub fn families_of(service: Service, available: &[Family]) -> &[Family] {
 
 /// Binds a node's listener on a port that the supervisor has reserved, or that is free.
 ///
-/// Must be called within a tokio runtime. Only processes of the supervisor's user can bind a
-/// reserved port.
+/// Must be called within a tokio runtime. Only processes of the supervisor's user can bind a reserved port.
+/// Fails if the port is taken.
 pub fn bind_listener(port: u16, family: Family) -> Result<TcpListener, BindError> {
     bind_address(family.address(port))
 }
 
-/// Like [`bind_listener`], for any address of this machine.
+/// Like [`bind_listener`], for any address of this machine. Fails if the port is taken or the address is not
+/// local.
 pub fn bind_address(address: SocketAddr) -> Result<TcpListener, BindError> {
     let family = if address.is_ipv4() {
         Family::V4
@@ -96,7 +97,8 @@ pub fn bind_address(address: SocketAddr) -> Result<TcpListener, BindError> {
 
 /// Binds a node's listeners on 127.0.0.1 and, if the host has it, `[::1]`, on the same port.
 ///
-/// With port 0, each family gets a different port. Must be called within a tokio runtime.
+/// With port 0, each family gets a different port. Must be called within a tokio runtime. Fails if the port
+/// is taken.
 pub fn bind_loopback(port: u16) -> Result<Vec<TcpListener>, BindError> {
     families()
         .iter()
@@ -131,8 +133,8 @@ pub fn probe(port: u16, family: Family) -> io::Result<()> {
     bind(family.address(port))?.listen(1)
 }
 
-/// Reserves a port. The socket is bound but does not listen, so that connections are refused and
-/// only SO_REUSEPORT sockets of this user can bind the same port.
+/// Reserves a port. The socket is bound but does not listen, so that connections are refused and only
+/// SO_REUSEPORT sockets of this user can bind the same port. Fails if the port is taken.
 pub fn reserve(port: u16, family: Family) -> io::Result<Socket> {
     let socket = socket(family)?;
     socket.set_reuse_port(true)?;
@@ -142,7 +144,8 @@ pub fn reserve(port: u16, family: Family) -> io::Result<Socket> {
     }
 }
 
-/// Reserves a port for a relay, and returns its number. With port 0 the kernel chooses.
+/// Reserves a port for a relay, and returns its number. With port 0 the kernel chooses. Fails if the port is
+/// taken or the address is not local.
 pub fn reserve_address(ip: Ipv4Addr, port: u16) -> Result<(Socket, u16), BindError> {
     let address = SocketAddr::from((ip, port));
     let reserve = || {

@@ -102,8 +102,9 @@ impl PortLayout {
     }
 }
 
-/// The plan of `nodes` nodes from port `base`: node i has its Kafka port at base + 100·(i-1), then
-/// the other services, in the order of [`Service::ALL`].
+/// The plan of `nodes` nodes from port `base`: node i has its Kafka port at base + 100·(i-1), then the other
+/// services, in the order of [`Service::ALL`]. Fails on an invalid node count, a base that is 0 or too high,
+/// or a port that two services would share.
 pub fn plan(nodes: usize, base: u16, layout: &PortLayout) -> Result<PortPlan, PlanError> {
     let highest_base = highest_base(nodes)?;
     if base == 0 {
@@ -129,7 +130,8 @@ pub fn plan(nodes: usize, base: u16, layout: &PortLayout) -> Result<PortPlan, Pl
     twice.map_or(Ok(plan), |(_, port)| Err(PlanError::Twice(port)))
 }
 
-/// The highest base port with which a plan of this many nodes stays below [`PORT_CEILING`].
+/// The highest base port with which a plan of this many nodes stays below [`PORT_CEILING`]. Fails unless
+/// `nodes` is in `1..=MAX_NODES`.
 pub fn highest_base(nodes: usize) -> Result<u16, PlanError> {
     let count = u16::try_from(nodes)
         .ok()
@@ -146,7 +148,7 @@ mod tests {
     use crate::model::NodeId;
 
     #[test]
-    fn the_default_plan_is_the_known_one() {
+    fn the_default_plan_has_the_expected_ports() {
         let plan = plan(3, PORT_BASE, &SearchPortUse::On.into()).unwrap();
         let third = plan.of(NodeId(3));
         assert_eq!(
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_planned_is_refused() {
+    fn invalid_node_counts_and_base_ports_are_rejected() {
         assert_eq!(
             plan(0, 9092, &SearchPortUse::On.into()),
             Err(PlanError::Nodes(0))

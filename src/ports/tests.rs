@@ -41,7 +41,7 @@ fn taken(result: Result<PortLease, LeaseError>) -> PortTaken {
 }
 
 #[test]
-fn a_leased_port_refuses_dials_until_its_node_listens() {
+fn a_leased_port_refuses_connections_until_its_node_listens() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
     let ports = lease.plan().of(NodeId(1));
@@ -54,7 +54,7 @@ fn a_leased_port_refuses_dials_until_its_node_listens() {
 }
 
 #[tokio::test]
-async fn a_port_stays_leased_over_the_death_of_its_node() {
+async fn a_port_stays_leased_after_its_node_exits() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
     let port = lease.plan().of(NodeId(1)).kafka;
@@ -92,7 +92,7 @@ async fn connections_in_time_wait_do_not_block_the_next_lease() {
 }
 
 #[tokio::test]
-async fn a_strangers_connections_in_time_wait_do_not_block_a_lease() {
+async fn time_wait_connections_of_another_server_do_not_block_a_lease() {
     let (_place, locks) = locks();
     let first = random(&locks, 1);
     let plan = first.plan().clone();
@@ -109,7 +109,7 @@ async fn a_strangers_connections_in_time_wait_do_not_block_a_lease() {
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
-fn launchers_with_other_locks_still_see_the_reservation() {
+fn a_reservation_blocks_launchers_with_another_lock_directory() {
     let (_place, mine) = locks();
     let (_elsewhere, theirs) = locks();
     let lease = random(&mine, 1);
@@ -118,7 +118,7 @@ fn launchers_with_other_locks_still_see_the_reservation() {
 }
 
 #[test]
-fn a_stranger_on_one_family_only_is_noticed_and_named() {
+fn a_listener_on_only_one_address_family_is_detected_and_reported() {
     for family in families() {
         let (_place, locks) = locks();
         let lease = random(&locks, 1);
@@ -150,7 +150,7 @@ fn the_peer_link_needs_ipv4_only() {
 }
 
 #[test]
-fn a_failed_lease_gives_back_what_it_had() {
+fn a_failed_lease_releases_its_ports() {
     let (_place, locks) = locks();
     let lease = random(&locks, 2);
     let plan = lease.plan().clone();
@@ -164,7 +164,7 @@ fn a_failed_lease_gives_back_what_it_had() {
 }
 
 #[test]
-fn launchers_of_the_same_instant_never_overlap() {
+fn concurrent_launchers_get_disjoint_ports() {
     let (_place, locks) = locks();
     for _round in 0..20 {
         let start = Barrier::new(2);
@@ -188,7 +188,7 @@ fn launchers_of_the_same_instant_never_overlap() {
 }
 
 #[test]
-fn a_base_that_was_asked_for_does_not_move() {
+fn an_explicit_base_port_is_never_moved() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
     let base = lease.plan().of(NodeId(1)).kafka;
@@ -206,7 +206,7 @@ fn a_base_that_was_asked_for_does_not_move() {
 }
 
 #[test]
-fn a_survey_names_every_taken_port_and_keeps_none() {
+fn find_taken_reports_every_taken_port_and_leases_none() {
     let (_place, locks) = locks();
     let lease = random(&locks, 2);
     let plan = lease.plan().clone();

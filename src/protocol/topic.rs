@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lawful_names_pass() {
+    fn valid_topic_names_are_accepted() {
         let longest = "a".repeat(MAX_LEN);
         for name in [
             "a",
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn unlawful_names_are_refused_with_the_reason() {
+    fn invalid_topic_names_are_rejected_with_the_reason() {
         let too_long = "a".repeat(MAX_LEN + 1);
         for (name, reason) in [
             ("", "empty"),

@@ -73,6 +73,9 @@ fn config((name, value): (String, String)) -> CreatableTopicConfig {
 }
 
 /// A connection to one broker, with a timeout for each call.
+///
+/// A call fails if the connection ends or times out, the response is malformed, or the broker returns an
+/// error code.
 #[derive(Debug)]
 pub struct Admin {
     connection: Connection,
@@ -80,7 +83,8 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Connects to `addr`. `timeout` applies to connecting and then to each call.
+    /// Connects to `addr`. `timeout` applies to connecting and then to each call. Fails if the connection is
+    /// refused or times out.
     pub async fn connect(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let connection = Connection::open(addr, timeout).await?;
         Ok(Self {
@@ -120,6 +124,7 @@ impl Admin {
         Ok(leader.zip(u64::try_from(quorum.leader_epoch).ok()))
     }
 
+    /// Gets a new producer id and epoch for an idempotent producer without a transactional id.
     pub async fn init_producer_id(&self) -> Result<ProducerIdentity, CallError> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(None)
@@ -152,6 +157,7 @@ impl Admin {
         self.check(deleted.error_code, deleted.error_message.as_ref())
     }
 
+    /// Sends any request and returns its response. Does not check the error codes in the response.
     pub(super) async fn call<R: Api>(&self, request: R) -> Result<R::Answer, ClientError> {
         self.connection.call(request, self.timeout).await
     }
@@ -182,7 +188,8 @@ impl Admin {
     }
 }
 
-/// Asks one broker for its view of the cluster, on a new connection.
+/// Asks one broker for its view of the cluster, on a new connection. Fails if the broker is unreachable or
+/// sends no valid response within `timeout`.
 pub async fn metadata(
     addr: SocketAddr,
     topics: Option<&[&str]>,

@@ -42,7 +42,8 @@ pub enum CoordinatorOf {
 }
 
 impl Admin {
-    /// Returns the coordinator of a group or a transactional id, as this broker knows it.
+    /// Returns the coordinator of a group or a transactional id, as this broker knows it. Fails if its
+    /// address cannot be resolved.
     pub async fn find_coordinator(
         &self,
         of: CoordinatorOf,

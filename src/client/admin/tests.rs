@@ -67,7 +67,7 @@ fn described() -> MetadataResponse {
 }
 
 #[tokio::test]
-async fn metadata_becomes_a_view() {
+async fn a_metadata_response_converts_to_a_cluster_view() {
     let (listener, addr) = listen().await;
     let serving = serve(listener, |request| {
         let RequestKind::Metadata(asked) = request else {
@@ -92,7 +92,7 @@ async fn metadata_becomes_a_view() {
 }
 
 #[tokio::test]
-async fn a_brokers_no_is_an_error_with_its_words() {
+async fn a_broker_error_is_returned_with_its_message() {
     let (listener, addr) = listen().await;
     let serving = serve(listener, |request| {
         let RequestKind::CreateTopics(asked) = request else {
@@ -118,7 +118,7 @@ async fn a_brokers_no_is_an_error_with_its_words() {
 }
 
 #[tokio::test]
-async fn an_answer_without_the_result_is_malformed() {
+async fn a_response_without_the_requested_result_is_malformed() {
     let (listener, addr) = listen().await;
     let serving = serve(listener, |_| {
         ResponseKind::CreateTopics(CreateTopicsResponse::default())

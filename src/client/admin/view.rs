@@ -74,11 +74,13 @@ impl ClusterView {
         self.topic(topic)?.partition(partition)?.leader
     }
 
+    /// `None` if the broker is not in this view, or if its address could not be resolved.
     pub fn addr(&self, broker: NodeId) -> Option<SocketAddr> {
         let known = self.brokers.iter().find(|known| known.id == broker)?;
         known.addr
     }
 
+    /// Converts a Metadata response and resolves the host names of its brokers.
     pub async fn from_answer(answer: MetadataResponse) -> Self {
         let mut brokers = Vec::with_capacity(answer.brokers.len());
         for broker in answer.brokers {
@@ -122,7 +124,7 @@ async fn broker_endpoint(broker: MetadataResponseBroker) -> Option<BrokerEndpoin
     })
 }
 
-/// The host's first IPv4 address, or its first address if it has no IPv4 address.
+/// The host's first IPv4 address, or its first address if it has no IPv4 address. `None` if the lookup fails.
 pub async fn resolve(host: &str, port: u16) -> Option<SocketAddr> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Some(SocketAddr::new(ip, port));
@@ -204,10 +206,10 @@ fn without_leader(first: &ClusterView, views: &[ClusterView]) -> Vec<LeaderlessP
             replicas: partition.replicas.clone(),
         })
     });
-    let is_led = |it: &LeaderlessPartition| {
+    let is_led = |candidate: &LeaderlessPartition| {
         let mut leaders = views
             .iter()
-            .map(|view| view.leader(&it.topic, it.partition));
+            .map(|view| view.leader(&candidate.topic, candidate.partition));
         leaders.any(|leader| leader.is_some())
     };
     partitions.filter(|partition| !is_led(partition)).collect()

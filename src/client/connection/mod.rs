@@ -72,7 +72,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects without sending a request. Requests get the highest versions of this client.
+    /// Connects without sending a request. Requests get the highest versions of this client. Fails if the
+    /// connection is refused or times out.
     pub async fn connect(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let connecting = async {
             let stream = TcpStream::connect(addr).await;
@@ -82,10 +83,11 @@ impl Connection {
         Ok(Self::over(addr, within(addr, timeout, connecting).await?))
     }
 
-    /// Connects and negotiates the API versions (KIP-35), as every Kafka client does. A node accepts
-    /// only small requests until it has received a valid one.
+    /// Connects and negotiates the API versions (KIP-35), as every Kafka client does. A node accepts only
+    /// small requests until it has received a valid one.
     ///
-    /// A broker that fails the check of its [`BrokerProfile`] counts as one that refuses connections.
+    /// Fails if the broker is unreachable or a step exceeds `timeout`. A broker that fails the check of its
+    /// [`BrokerProfile`] counts as one that refuses connections.
     pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let (mut connection, profile) =
             (Self::connect(addr, timeout).await?, BrokerProfile::of(addr));
@@ -153,7 +155,8 @@ impl Connection {
 
     /// Sends a request and waits for the response, both within `timeout`.
     ///
-    /// A timeout does not break the connection: a late response is discarded.
+    /// A timeout does not break the connection: a late response is discarded. Also fails if the request
+    /// cannot be encoded, the connection ends, or the response is malformed.
     pub async fn call<R: Api>(
         &self,
         request: R,
@@ -163,7 +166,8 @@ impl Connection {
         within(self.addr, timeout, exchange).await
     }
 
-    /// Queues a request for sending. Waits only while the queue is full.
+    /// Queues a request for sending. Waits only while the queue is full. Fails if the request cannot be
+    /// encoded or the connection has ended.
     pub async fn send<R: Api>(&self, request: R) -> Result<PendingResponse<R>, ClientError> {
         let (outgoing, response) = self.prepare(request)?;
         let queued = self.queue.send(outgoing).await;
@@ -232,7 +236,8 @@ impl Connection {
     }
 }
 
-/// Waits for a result from the broker at `addr`, for at most `after`.
+/// Waits for a result from the broker at `addr`, for at most `after`. Then fails with
+/// [`ClientError::Timeout`].
 pub async fn within<T, E: From<ClientError>>(
     addr: SocketAddr,
     after: Duration,
@@ -272,6 +277,8 @@ pub struct PendingResponse<R> {
 }
 
 impl<R: Api> PendingResponse<R> {
+    /// Waits for the response. Fails after `timeout`, if the connection ends, or if the response is
+    /// malformed.
     pub async fn within(self, timeout: Duration) -> Result<R::Answer, ClientError> {
         within(self.addr, timeout, self).await
     }

@@ -47,7 +47,7 @@ fn ask() -> ApiVersionsRequest {
 }
 
 #[tokio::test]
-async fn several_requests_are_in_flight_and_each_gets_its_own_answer() {
+async fn pipelined_requests_each_get_their_own_response() {
     let (client, mut broker) = pair().await;
     let mut answers = Vec::new();
     for _ in 0..3 {
@@ -71,7 +71,7 @@ async fn several_requests_are_in_flight_and_each_gets_its_own_answer() {
 }
 
 #[tokio::test]
-async fn an_answer_with_another_correlation_id_ends_everything() {
+async fn a_wrong_correlation_id_closes_the_connection() {
     let (client, mut broker) = pair().await;
     let first = client.send(ask()).await.unwrap();
     let second = client.send(ask()).await.unwrap();
@@ -84,7 +84,7 @@ async fn an_answer_with_another_correlation_id_ends_everything() {
 }
 
 #[tokio::test]
-async fn a_length_that_cannot_be_ends_the_connection() {
+async fn a_response_with_an_invalid_frame_length_is_malformed() {
     for length in [-1, 3, i32::MAX] {
         let (client, mut broker) = pair().await;
         broker.write_all(&length.to_be_bytes()).await.unwrap();
@@ -97,7 +97,7 @@ async fn a_length_that_cannot_be_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn an_answer_that_nobody_asked_for_ends_the_connection() {
+async fn an_unsolicited_response_closes_the_connection() {
     let (client, mut broker) = pair().await;
     broker.write_all(&answer(99, 0)).await.unwrap();
     let answer = client.call(ask(), SOON).await;
@@ -105,7 +105,7 @@ async fn an_answer_that_nobody_asked_for_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_closed_connection_answers_all_that_wait() {
+async fn a_closed_connection_fails_all_pending_requests() {
     let (client, mut broker) = pair().await;
     let first = client.send(ask()).await.unwrap();
     let second = client.send(ask()).await.unwrap();
@@ -120,7 +120,7 @@ async fn a_closed_connection_answers_all_that_wait() {
 }
 
 #[tokio::test]
-async fn a_late_answer_does_not_disturb_the_next() {
+async fn a_late_response_does_not_affect_the_next_request() {
     let (client, mut broker) = pair().await;
     let late = client.call(ask(), Duration::from_millis(20)).await;
     assert!(matches!(late, Err(ClientError::Timeout { .. })));
@@ -152,7 +152,7 @@ async fn the_queue_is_bounded() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_no_answer_is_malformed() {
+async fn an_undecodable_response_body_is_malformed() {
     let (client, mut broker) = pair().await;
     let waiting = client.send(ask()).await.unwrap();
     let (_, _, correlation) = request(&mut broker).await;
@@ -165,7 +165,7 @@ async fn a_body_that_is_no_answer_is_malformed() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_a_refusal() {
+async fn a_port_without_a_listener_is_a_connect_error() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     drop(listener);
@@ -230,7 +230,7 @@ async fn a_connection_that_ends_inside_a_response_is_closed_not_invalid() {
 }
 
 #[tokio::test]
-async fn an_old_broker_is_asked_for_offsets_without_the_flag_for_stable_ones() {
+async fn offset_fetch_omits_require_stable_for_an_old_broker() {
     let (mut client, mut broker) = pair().await;
     client.highest.insert(ApiKey::OffsetFetch as i16, 6);
     let fetch = crate::client::group::offsets::question("g", "t", &[0]);

@@ -55,7 +55,8 @@ pub struct FetchOptions {
     pub most: i32,
 }
 
-/// Fetches partitions of one topic with one request.
+/// Fetches partitions of one topic with one request. Fails if no valid response arrives, or if it has a
+/// top-level error code.
 pub async fn fetch(
     connection: &Connection,
     topic: &str,

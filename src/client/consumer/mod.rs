@@ -196,7 +196,8 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Finds the topic, and the start and end offset of each partition. Retries while leaders move.
+    /// Finds the topic, and the start and end offset of each partition. Retries while leaders move. Fails if
+    /// no broker answers, the topic or partition does not exist, or the offset lookup fails.
     pub async fn open(settings: ConsumerSettings) -> Result<Self, ConsumeError> {
         let (admin, _) = bootstrap::any(&settings.bootstrap, TIMEOUT).await?;
         let unreachable = |error| BootstrapError::Unreachable(vec![error]);
@@ -220,7 +221,8 @@ impl Consumer {
         Ok(consumer)
     }
 
-    /// Waits for the next event; `None` once all partitions are read up to their end offsets.
+    /// Waits for the next event; `None` once all partitions are read up to their end offsets. Fails if a
+    /// partition was unreadable for [`ConsumerSettings::give_up_after`].
     pub async fn next(&mut self) -> Result<Option<ConsumerEvent>, ConsumeError> {
         loop {
             if let Some(pending) = self.pending.pop_front() {

@@ -11,7 +11,7 @@ use crate::model::NodeId;
 
 impl Consumer {
     /// Finds the start and end offsets of all partitions. Retries with fresh metadata for up to
-    /// `place_within`.
+    /// `place_within`. Fails after that time, or on an error that is not retriable.
     pub async fn find_offsets(&mut self) -> Result<(), ConsumeError> {
         let mut admins: BTreeMap<NodeId, Admin> = BTreeMap::new();
         let give_up = Instant::now() + self.settings.place_within;

@@ -47,7 +47,7 @@ async fn read(consumer: &mut Consumer) -> BTreeMap<u32, Vec<i64>> {
 }
 
 #[tokio::test]
-async fn all_partitions_are_read_to_what_was_their_end() {
+async fn all_partitions_are_read_up_to_their_initial_end_offsets() {
     let cluster = FakeCluster::start(3).await;
     cluster.topic("t", 3);
     for partition in 0..3 {
@@ -62,7 +62,7 @@ async fn all_partitions_are_read_to_what_was_their_end() {
 }
 
 #[tokio::test]
-async fn an_offset_within_a_batch_starts_there() {
+async fn the_consumer_can_start_in_the_middle_of_a_batch() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 2);
     write(&cluster, 1, 5).await;
@@ -74,7 +74,7 @@ async fn an_offset_within_a_batch_starts_there() {
 }
 
 #[tokio::test]
-async fn reading_goes_on_at_the_next_leader() {
+async fn the_consumer_continues_after_a_leader_change() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 1);
     write(&cluster, 0, 5).await;
@@ -87,7 +87,7 @@ async fn reading_goes_on_at_the_next_leader() {
 }
 
 #[tokio::test]
-async fn a_leader_that_moves_at_the_start_is_asked_for_again() {
+async fn open_retries_after_a_leader_change() {
     let mut cluster = FakeCluster::start(3).await;
     cluster.topic("t", 3);
     for partition in 0..3 {
@@ -112,7 +112,7 @@ async fn a_leader_that_moves_at_the_start_is_asked_for_again() {
 }
 
 #[tokio::test]
-async fn a_partition_whose_leader_never_comes_is_given_up_in_time() {
+async fn open_times_out_if_a_partition_leader_stays_down() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 2);
     cluster.kill(2).await;
@@ -124,7 +124,7 @@ async fn a_partition_whose_leader_never_comes_is_given_up_in_time() {
 }
 
 #[tokio::test]
-async fn a_broker_that_refuses_for_good_is_asked_once() {
+async fn a_non_retriable_error_is_not_retried() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     // TOPIC_AUTHORIZATION_FAILED for the first request, then no error.
@@ -135,7 +135,7 @@ async fn a_broker_that_refuses_for_good_is_asked_once() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_an_error_in_the_end() {
+async fn an_unreadable_partition_fails_the_consumer_after_the_timeout() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 1);
     write(&cluster, 0, 5).await;
@@ -160,7 +160,7 @@ async fn what_cannot_be_read_is_an_error_in_the_end() {
 }
 
 #[tokio::test]
-async fn an_unknown_topic_or_partition_is_named() {
+async fn an_unknown_topic_or_partition_is_reported() {
     let cluster = FakeCluster::start(1).await;
     let missing = Consumer::open(settings(&cluster)).await.err().unwrap();
     assert_eq!(missing.to_string(), "there is no topic \"t\"");

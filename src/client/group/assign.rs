@@ -45,13 +45,15 @@ pub fn subscription_with(topic: &str, owned: &[u32]) -> Bytes {
     bytes.freeze()
 }
 
-/// The owned partitions of a topic in the subscription of a cooperative member.
+/// The owned partitions of a topic in the subscription of a cooperative member. Fails if the message is
+/// truncated or has an invalid length.
 pub fn owned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
     take_topics(&mut bytes)?;
     take_partitions(&mut bytes, topic, MalformedMessage("a subscription"))
 }
 
-/// The topics of a subscription of any version. Later versions only append fields.
+/// The topics of a subscription of any version. Later versions only append fields. Fails if the message is
+/// truncated or has an invalid length.
 pub fn subscribed(mut bytes: Bytes) -> Result<Vec<String>, MalformedMessage> {
     take_topics(&mut bytes)
 }
@@ -85,7 +87,8 @@ fn put_partitions(bytes: &mut BytesMut, share: &MemberAssignment) {
     }
 }
 
-/// A member's partitions of one topic; empty if the leader assigned none.
+/// A member's partitions of one topic; empty if the leader assigned none. Fails if the message is truncated
+/// or has an invalid length.
 pub fn assigned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
     let torn = MalformedMessage("an assignment");
     if bytes.is_empty() {
@@ -202,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn each_topic_is_cut_into_ranges() {
+    fn the_range_assignor_divides_each_topic_among_the_members() {
         let members = members(&[("a", &["t", "u"]), ("b", &["t"]), ("c", &["u"])]);
         let shares = range(&members, &counts(&[("t", 3), ("u", 1)]));
         assert_eq!(shares["a"]["t"], [0, 1]);
@@ -226,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_read_as_they_were_written() {
+    fn subscriptions_and_assignments_round_trip() {
         assert_eq!(subscribed(subscription("t")), Ok(vec!["t".to_owned()]));
         let share =
             MemberAssignment::from([("t".to_owned(), vec![0, 2]), ("u".to_owned(), vec![1])]);
@@ -237,14 +240,14 @@ mod tests {
 
     /// As sent by kafka-python and the Java client: version 1 appends the owned partitions.
     #[test]
-    fn a_later_version_is_read_as_far_as_it_is_known() {
+    fn unknown_fields_of_a_newer_version_are_ignored() {
         let later = b"\0\x01\0\0\0\x02\0\x01a\0\x01b\xff\xff\xff\xff\0\0\0\0";
         let topics = subscribed(Bytes::from_static(later)).unwrap();
         assert_eq!(topics, ["a", "b"]);
     }
 
     #[test]
-    fn a_lying_count_costs_nothing() {
+    fn a_count_larger_than_the_message_is_malformed() {
         let lying = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
         assert_eq!(
             subscribed(lying.clone()),
@@ -256,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_cut_anywhere_is_malformed() {
+    fn a_truncated_message_is_malformed() {
         let assignment = assignment(&MemberAssignment::from([("t".to_owned(), vec![0])]));
         assert!((1..assignment.len()).all(|end| assigned(assignment.slice(..end), "t").is_err()));
         let subscription = subscription("t");

@@ -118,7 +118,9 @@ impl GroupConsumer {
         }
     }
 
-    /// Waits for the next event. Cancel safe: the returned future can be dropped while it waits.
+    /// Waits for the next event. Cancel safe: the returned future can be dropped while it waits. Fails if the
+    /// topic cannot be read, the group rejects this member, or no join succeeds for
+    /// [`GroupSettings::give_up_after`].
     pub async fn next(&mut self) -> Result<GroupEvent, GroupError> {
         let lost = match &mut self.state {
             MembershipState::Seeking(_) => self.seek().await?,
@@ -151,7 +153,8 @@ impl GroupConsumer {
         }
     }
 
-    /// Commits the processed offsets and leaves the group.
+    /// Commits the processed offsets and leaves the group. Fails if the coordinator is unreachable or returns
+    /// an error code.
     pub async fn leave(self) -> Result<(), CallError> {
         match self.state {
             MembershipState::Seeking(_) => Ok(()),

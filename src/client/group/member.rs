@@ -51,6 +51,7 @@ impl Membership {
         }
     }
 
+    /// The `group.instance.id` (KIP-345); `None` unless the member is static.
     pub fn instance_id(&self) -> Option<StrBytes> {
         match &self.kind {
             MemberKind::Static { instance_id } => Some(text(instance_id)),
@@ -116,7 +117,8 @@ const GROUP_FULL: i16 = 81;
 const FENCED_INSTANCE: i16 = 82;
 
 impl Member {
-    /// Asks a broker for the group's coordinator and connects to it as the member `who`.
+    /// Asks a broker for the group's coordinator and connects to it as the member `who`. Fails if either
+    /// broker is unreachable, or if FindCoordinator returns an error code.
     pub async fn find(
         asked: SocketAddr,
         group: &str,
@@ -136,6 +138,7 @@ impl Member {
         })
     }
 
+    /// The member id, generation and kind of this member.
     pub fn who(&self) -> &Membership {
         &self.who
     }
@@ -153,14 +156,15 @@ impl Member {
         self.coordinator
     }
 
-    /// Makes the next join that of a new process, which has no member id.
+    /// Simulates a process restart: the next join sends no member id.
     pub fn restart(&mut self) {
         self.expelled = true;
     }
 
     /// Joins the next generation and returns this member's partitions of the topic.
     ///
-    /// Waits until all other members have joined or have been removed.
+    /// Waits until all other members have joined or have been removed. Fails if the coordinator is
+    /// unreachable or returns an error code.
     pub async fn join(&mut self, topic: &str) -> Result<Vec<u32>, MembershipError> {
         loop {
             let assigned = self.join_once(topic).await?;
@@ -251,7 +255,8 @@ impl Member {
         self.check(code)
     }
 
-    /// Sends this member's heartbeat with any member id, and returns the error code.
+    /// Sends this member's heartbeat with any member id, and returns the error code. Fails only if no valid
+    /// response arrives.
     pub async fn heartbeat_as(&self, id: &str) -> Result<i16, MembershipError> {
         let request = HeartbeatRequest::default()
             .with_group_id(group_id(&self.group))
@@ -261,7 +266,8 @@ impl Member {
         Ok(self.call(request, self.timeouts.answer).await?.error_code)
     }
 
-    /// The group's committed offsets of these partitions; `None` for a partition without one.
+    /// The group's committed offsets of these partitions; `None` for a partition without one. Fails if the
+    /// coordinator is unreachable or returns an error code.
     pub async fn committed(
         &mut self,
         topic: &str,
@@ -275,9 +281,8 @@ impl Member {
         }
     }
 
-    /// Commits the next offsets to read and returns the response unchanged.
-    ///
-    /// [`Member::settle`] converts the response to a [`MembershipError`] if it contains an error.
+    /// Commits the next offsets to read. Fails only if no valid response arrives: [`Member::settle`] checks
+    /// the error codes in the response.
     pub async fn commit(
         &self,
         topic: &str,
@@ -303,7 +308,8 @@ impl Member {
         }
     }
 
-    /// Leaves the group, so that the other members need not wait for the session timeout.
+    /// Leaves the group, so that the other members need not wait for the session timeout. Fails if the
+    /// coordinator is unreachable or returns an error code.
     pub async fn leave(self) -> Result<(), CallError> {
         if self.who.id.is_empty() || self.expelled {
             return Ok(());

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_response_about_another_topic_is_no_answer() {
+    fn offsets_of_another_topic_are_not_accepted() {
         let topic = OffsetFetchResponseTopic::default().with_name(topic_name("a"));
         let fetched = OffsetFetchResponse::default().with_topics(vec![topic]);
         assert!(committed(&fetched, "a").is_ok() && committed(&fetched, "b").is_err());

@@ -36,6 +36,7 @@ pub struct OpenBatch {
 }
 
 impl OpenBatch {
+    /// Adds a record with the current timestamp. `at` is when it was due to be sent.
     pub fn push(&mut self, record: NewRecord<'_>, at: Instant) {
         self.builder.push(now_ms(), record.key, record.value, &[]);
         self.weight += record.size();
@@ -49,6 +50,7 @@ impl OpenBatch {
         self.builder.is_empty()
     }
 
+    /// Size in bytes, before compression.
     pub fn size(&self) -> usize {
         self.builder.size()
     }
@@ -57,7 +59,7 @@ impl OpenBatch {
         self.builder.len() as u32
     }
 
-    /// When the first record was due to be sent, as passed to [`Self::push`].
+    /// When the first record was due to be sent, as passed to [`Self::push`]. `None` if the batch is empty.
     pub fn due_at(&self) -> Option<Instant> {
         self.due.first().map(|one| one.at)
     }

@@ -80,6 +80,7 @@ impl Brokers {
         all
     }
 
+    /// Records a failure of the broker, so that [`Self::next_to_ask`] prefers the others for a while.
     pub fn suspect(&mut self, broker: NodeId, now: Instant) {
         if let Some(addr) = self.known.get(&broker).map(|known| known.addr) {
             self.suspect_addr(addr, now);
@@ -106,8 +107,8 @@ impl Brokers {
         }
     }
 
-    /// Marks the broker as connecting and returns its address and the new connection's number.
-    /// `None` if it is already connected or connecting.
+    /// Marks the broker as connecting and returns its address and the new connection's number. `None` if it
+    /// is unknown, connected or already connecting.
     pub fn start_dial(&mut self, broker: NodeId) -> Option<(SocketAddr, u64)> {
         let known = self.known.get_mut(&broker)?;
         if !matches!(known.wire, BrokerLink::Down) {

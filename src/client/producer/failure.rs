@@ -18,6 +18,7 @@ use crate::model::NodeId;
 type ConnectionId = (NodeId, u64);
 
 impl Producer {
+    /// Handles the response to a Produce request, or the failure of its connection.
     pub fn landed(&mut self, landed: ProduceResult) {
         let flight = (landed.broker, landed.generation);
         match landed.answer {
@@ -127,6 +128,7 @@ impl Producer {
         }
     }
 
+    /// Stores a new connection, or reports the broker as unreachable if connecting failed.
     pub fn dialed(
         &mut self,
         (broker, generation): ConnectionId,
@@ -183,6 +185,7 @@ impl Producer {
             .push_back(ProducerEvent::GaveUp(record_range(partition, batch)));
     }
 
+    /// Records a failure of the broker at `addr` and queues an event for it.
     pub fn unreachable(&mut self, addr: SocketAddr, error: CallError) {
         self.brokers.suspect_addr(addr, Instant::now());
         self.events.push_back(ProducerEvent::Unreachable(error));

@@ -93,7 +93,8 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Asks the bootstrap brokers in turn for the topic and a producer id, until `deadline`.
+    /// Asks the bootstrap brokers in turn for the topic and a producer id, until `deadline`. Then fails with
+    /// the most specific error. Fails at once if the list is empty or the topic does not exist.
     pub async fn open(settings: ProducerSettings, deadline: Duration) -> Result<Self, OpenError> {
         let give_up = Instant::now() + deadline;
         let mut brokers = Brokers::new(&settings.bootstrap);
@@ -149,8 +150,8 @@ impl Producer {
 
     /// Queues a record for a partition and returns the record's number in this partition, from 0.
     ///
-    /// `at` is the time at which the record was due to be sent. [`Acked::due`] returns it, so that
-    /// the caller can compute latencies.
+    /// `at` is the time at which the record was due to be sent. [`Acked::due`] returns it, so that the caller
+    /// can compute latencies. Fails if the partition does not exist or the buffer is full.
     pub fn push(
         &mut self,
         partition: u32,

@@ -94,7 +94,7 @@ fn dense(count: i64) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn what_waits_is_one_batch_per_partition() {
+async fn queued_records_form_one_batch_per_partition() {
     let cluster = FakeCluster::start(3).await;
     cluster.topic("t", 3);
     let mut producer = open(&cluster, |_| ()).await;
@@ -123,7 +123,7 @@ async fn one_per_request_sends_each_record_alone() {
 }
 
 #[tokio::test]
-async fn the_first_batch_may_be_larger_than_what_a_stranger_may_send() {
+async fn the_first_batch_may_exceed_the_size_limit_of_a_first_request() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
@@ -139,7 +139,7 @@ async fn the_first_batch_may_be_larger_than_what_a_stranger_may_send() {
 }
 
 #[tokio::test]
-async fn a_full_batch_makes_room_for_the_next() {
+async fn records_beyond_the_batch_size_start_a_new_batch() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
@@ -150,7 +150,7 @@ async fn a_full_batch_makes_room_for_the_next() {
 }
 
 #[tokio::test]
-async fn a_moved_leader_is_found_and_nothing_is_lost_or_doubled() {
+async fn a_leader_change_neither_loses_nor_duplicates_records() {
     let cluster = FakeCluster::start(3).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
@@ -180,7 +180,7 @@ async fn an_append_whose_ack_was_lost_keeps_its_offset() {
 }
 
 #[tokio::test]
-async fn batches_behind_a_failed_one_follow_it_in_order() {
+async fn batches_after_a_failed_batch_stay_in_order() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
@@ -198,7 +198,7 @@ async fn batches_behind_a_failed_one_follow_it_in_order() {
 }
 
 #[tokio::test]
-async fn a_killed_leader_costs_attempts_and_no_record() {
+async fn a_killed_leader_causes_retries_but_no_record_loss() {
     let mut cluster = FakeCluster::start(3).await;
     cluster.topic("t", 3);
     let mut producer = open(&cluster, |_| ()).await;
@@ -235,7 +235,7 @@ impl Outcome {
 }
 
 #[tokio::test]
-async fn a_silent_leader_is_left_for_its_successor() {
+async fn the_producer_switches_from_an_unresponsive_leader_to_the_new_one() {
     let cluster = FakeCluster::start(2).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.attempt_timeout = Duration::from_millis(60)).await;
@@ -258,7 +258,7 @@ async fn a_silent_leader_is_left_for_its_successor() {
 }
 
 #[tokio::test]
-async fn without_leave_to_retry_each_batch_is_sent_once() {
+async fn without_retries_each_batch_is_sent_once() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.give_up_after = Duration::ZERO).await;
@@ -281,7 +281,7 @@ async fn without_leave_to_retry_each_batch_is_sent_once() {
 }
 
 #[tokio::test]
-async fn a_broker_that_forgot_acked_batches_is_told_on() {
+async fn lost_producer_state_is_reported_as_out_of_order_sequence() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
@@ -295,7 +295,7 @@ async fn a_broker_that_forgot_acked_batches_is_told_on() {
 }
 
 #[tokio::test]
-async fn records_without_a_leader_are_given_up_in_time() {
+async fn records_for_a_leaderless_partition_expire() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     cluster.move_leader("t", 0, -1);
@@ -317,7 +317,7 @@ async fn records_without_a_leader_are_given_up_in_time() {
 }
 
 #[tokio::test]
-async fn what_is_unacked_is_bounded() {
+async fn unacked_bytes_are_bounded() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_unacked = 100).await;
@@ -335,7 +335,7 @@ async fn what_is_unacked_is_bounded() {
 }
 
 #[tokio::test]
-async fn a_topic_that_is_not_there_is_an_error() {
+async fn an_unknown_topic_is_an_error() {
     let cluster = FakeCluster::start(1).await;
     let settings = ProducerSettings::new(cluster.addrs(), "nope");
     let opened = Producer::open(settings, SOON).await;
@@ -343,7 +343,7 @@ async fn a_topic_that_is_not_there_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_broker_without_a_majority_is_not_taken_for_a_dead_one() {
+async fn open_distinguishes_a_missing_producer_id_from_unreachable_brokers() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 1);
     cluster.withhold_identities();
@@ -359,7 +359,7 @@ async fn a_broker_without_a_majority_is_not_taken_for_a_dead_one() {
 }
 
 #[tokio::test]
-async fn a_batch_that_is_too_large_is_split_until_it_is_not() {
+async fn an_oversized_batch_is_split_until_it_fits() {
     for idempotence in [Idempotence::On, Idempotence::Off] {
         let cluster = FakeCluster::start(1).await;
         cluster.topic("t", 1);
@@ -383,7 +383,7 @@ async fn a_batch_that_is_too_large_is_split_until_it_is_not() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_too_large_is_given_up_and_those_before_it_are_not() {
+async fn an_oversized_record_fails_without_failing_earlier_records() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     cluster.limit("t", 200);
@@ -407,7 +407,7 @@ async fn a_record_that_is_too_large_is_given_up_and_those_before_it_are_not() {
 }
 
 #[tokio::test]
-async fn a_batch_that_may_be_sent_but_once_is_not_split() {
+async fn without_retries_an_oversized_batch_is_not_split() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     cluster.limit("t", 200);

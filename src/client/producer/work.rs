@@ -83,6 +83,7 @@ pub fn produce_request(
         .with_topic_data(vec![topic])
 }
 
+/// Waits for a Produce response, for at most `timeout`.
 pub fn landing(
     (broker, generation): (NodeId, u64),
     batch_refs: Vec<BatchRef>,
@@ -99,6 +100,7 @@ pub fn landing(
     })
 }
 
+/// Opens a connection to a broker.
 pub fn dialing(
     (broker, generation): (NodeId, u64),
     addr: SocketAddr,
@@ -132,6 +134,7 @@ pub fn identifying(addr: SocketAddr, after: Instant) -> PendingWork {
     })
 }
 
+/// Gets a new producer id on a new connection. Fails if the broker is unreachable or returns an error code.
 pub async fn identity(addr: SocketAddr, timeout: Duration) -> Result<ProducerIdentity, CallError> {
     Admin::connect(addr, timeout)
         .await?

@@ -34,6 +34,7 @@ pub enum ConfigType {
 }
 
 impl ConfigType {
+    /// The value in a `DescribeConfigs` response.
     pub fn code(self) -> i8 {
         self as i8
     }
@@ -53,6 +54,7 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
+    /// The value in a `DescribeConfigs` response.
     pub fn code(self) -> i8 {
         self as i8
     }
@@ -90,6 +92,7 @@ impl AllowedValues {
         }
     }
 
+    /// Describes the allowed values for an error message, such as "true or false".
     pub fn in_words(self) -> String {
         match self {
             Self::Boolean => "true or false".to_owned(),
@@ -213,6 +216,7 @@ impl ConfigKey {
     }
 }
 
+/// The definition of a topic config; `None` for an unknown name.
 pub fn topic_key(name: &str) -> Option<&'static ConfigKey> {
     TOPIC.iter().find(|key| key.name == name)
 }
@@ -223,6 +227,7 @@ pub fn broker_keys() -> impl Iterator<Item = ConfigKey> {
     defaults.chain(BROKER.iter().copied())
 }
 
+/// The definition of a broker config; `None` for an unknown name.
 pub fn broker_key(name: &str) -> Option<ConfigKey> {
     broker_keys().find(|key| key.name == name)
 }
@@ -243,7 +248,8 @@ pub enum ConfigError {
     Setting(#[from] SettingError),
 }
 
-/// Checks a broker config that is changed while the broker runs.
+/// Checks a broker config that is changed while the broker runs. Fails if the config is unknown or not
+/// dynamic, or if the value is not allowed.
 pub fn check_broker_config(name: &str, value: &str) -> Result<(), ConfigError> {
     let key = broker_key(name).filter(|key| key.is_dynamic);
     let key = key.ok_or_else(|| ConfigError::NotDynamic(name.to_owned()))?;

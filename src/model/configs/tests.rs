@@ -9,7 +9,7 @@ fn scope(settings: &Settings) -> DefaultValueInputs<'_> {
 }
 
 #[test]
-fn every_default_fits_its_own_key() {
+fn every_config_default_is_a_valid_value() {
     let settings = Settings::default();
     for key in TOPIC.iter().chain(BROKER) {
         let default = key.default_value(&scope(&settings));
@@ -62,7 +62,7 @@ fn every_setting_can_be_read_as_a_broker_config() {
 }
 
 #[test]
-fn a_wrong_value_says_what_would_be_right() {
+fn the_error_for_an_invalid_value_states_the_allowed_values() {
     assert_eq!(
         check_topic_config("retention.ms", "soon")
             .unwrap_err()
@@ -91,7 +91,7 @@ fn a_wrong_value_says_what_would_be_right() {
 }
 
 #[test]
-fn the_nearest_layer_holds_and_the_rest_are_synonyms() {
+fn the_most_specific_config_source_wins_and_the_rest_are_synonyms() {
     let settings = Settings::parse(["log.retention.ms=5"]).unwrap();
     let topic = BTreeMap::from([("retention.ms".to_owned(), "1".to_owned())]);
     let dynamic = BTreeMap::from([("log.retention.ms".to_owned(), "3".to_owned())]);

@@ -236,6 +236,7 @@ fn not_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 }
 
 impl EngineFile {
+    /// Parses an engine file. Fails on invalid TOML, an unknown placeholder, or an invalid port or file name.
     pub fn parse(text: &str) -> Result<Self, LineError> {
         let file: Self = parse_toml(text)?;
         file.check_placeholders(text)?;
@@ -251,6 +252,7 @@ impl EngineFile {
         Ok(file)
     }
 
+    /// Whether any template of the file contains this placeholder.
     pub fn uses(&self, placeholder: &str) -> bool {
         let entries = self.lists.values().map(|list| &list.each);
         let mut names = self
@@ -288,12 +290,17 @@ impl EngineFile {
         known.extend(self.lists.keys().map(String::as_str).chain(["peers"]));
         known.sort_unstable();
         known.dedup();
-        self.templates().try_for_each(|it| it.check(text, &known))
+        self.templates()
+            .try_for_each(|template| template.check(text, &known))
     }
 
     fn check_ports(&self, text: &str) -> Result<(), LineError> {
         let highest = u16::MAX - MAX_NODES;
-        if let Some(port) = self.fixed_ports.values().find(|it| *it.get_ref() > highest) {
+        if let Some(port) = self
+            .fixed_ports
+            .values()
+            .find(|port| *port.get_ref() > highest)
+        {
             let message = format!("a fixed port must be at most {highest}");
             return Err(LineError::at(text, port.span().start, message));
         }

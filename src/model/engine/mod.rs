@@ -68,7 +68,7 @@ impl From<ExternalEngine> for EngineSource {
 impl Engine {
     pub const OWN_NAME: &'static str = "chronik";
 
-    /// `None` for our own node.
+    /// The definition of an external engine; `None` for our own node.
     pub fn file(&self) -> Option<&EngineFile> {
         match self {
             Self::Own => None,

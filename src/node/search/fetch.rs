@@ -19,8 +19,9 @@ const MAX_RECORDS: usize = 10_000;
 /// caller sends another request for the rest.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Reads the wanted records in the order of `wanted`. Leaves out records that are not committed or
-/// no longer exist, and the last records if the response is full.
+/// Reads the wanted records in the order of `wanted`. Leaves out records that are not committed or no longer
+/// exist, and the last records if the response is full. Fails on too many offsets, an invalid highlight
+/// pattern or an unreadable log.
 pub fn fetch(
     log: &GroupLog,
     aborted: &AbortedTransactions,

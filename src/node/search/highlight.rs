@@ -40,6 +40,7 @@ impl Word {
 }
 
 impl<'a> Highlighter<'a> {
+    /// Fails if a wildcard or regular expression of the query does not compile.
     pub fn new(options: &'a Highlight) -> Result<Self, SearchError> {
         let mut words = Vec::new();
         collect(&options.query, &mut words)?;
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_marked_in_each_text() {
+    fn matching_words_are_highlighted_in_each_text() {
         let asked = asked(words("Fox dog"), 0);
         let source = json!({"a": "the FOX, and the dog", "b": {"c": ["no", "a fox"]}, "d": 7});
         let marked = Highlighter::new(&asked).unwrap().mark(&source);
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn fragments_are_cut_at_words_and_counted() {
+    fn fragments_end_at_word_boundaries_and_are_limited_in_number() {
         let text = format!(
             "{} needle {} needle {} needle",
             "hay ".repeat(50),
@@ -286,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_is_cut_between_its_characters() {
+    fn fragments_of_arbitrary_text_end_at_character_boundaries() {
         let text = "äöü😀 needle ".repeat(40);
         for length in 1..60 {
             let asked = asked(words("needle"), length);

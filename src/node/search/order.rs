@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_best_of_all_come_first_and_ties_by_place() {
+    fn merged_hits_are_sorted_by_score_then_shard_and_offset() {
         let found = vec![
             (1, vec![hit(4, 2.0, vec![]), hit(1, 1.0, vec![])]),
             (0, vec![hit(9, 2.0, vec![]), hit(2, 0.5, vec![])]),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lacks_the_field_is_last_both_ways() {
+    fn hits_without_the_sort_field_come_last_in_both_orders() {
         let whole = |n| vec![Some(Scalar::Integer(n))];
         let found = || {
             vec![
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn trimming_keeps_what_the_whole_needs() {
+    fn trimming_keeps_the_top_hits_across_partitions() {
         let found = |hits| PartitionHits {
             total: 2,
             hits,
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_can_be_the_order() {
+    fn hits_can_be_sorted_by_shard_and_offset() {
         let found = vec![
             (0, vec![hit(0, 0.0, vec![None])]),
             (1, vec![hit(3, 0.0, vec![None])]),

@@ -24,6 +24,7 @@ pub struct SearchPool {
 }
 
 impl SearchPool {
+    /// A pool for at most `searches` searches in memory and `tasks` running threads.
     pub fn new(searches: usize, tasks: usize) -> Self {
         let runtime = Builder::new_current_thread()
             .max_blocking_threads(tasks)
@@ -40,13 +41,13 @@ impl SearchPool {
         }
     }
 
-    /// Waits for a permit to keep one more search in memory.
+    /// Waits for a permit to keep one more search in memory. Fails with `TimedOut` at `until`.
     pub async fn admit(&self, until: Instant) -> Result<OwnedSemaphorePermit, SearchError> {
         acquire(&self.searches, until).await
     }
 
-    /// Runs blocking work on a search thread. `until` limits the wait for a free thread, not the
-    /// work.
+    /// Runs blocking work on a search thread. `until` limits the wait for a free thread, not the work. Fails
+    /// if that wait times out, or if the task fails or panics.
     pub async fn run<T: Send + 'static>(
         &self,
         until: Instant,
@@ -76,6 +77,7 @@ impl Drop for SearchPool {
     }
 }
 
+/// Waits for a permit. Fails at `until`, or if the semaphore is closed.
 pub async fn acquire(
     from: &Arc<Semaphore>,
     until: Instant,

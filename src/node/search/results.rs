@@ -34,11 +34,13 @@ pub struct PartitionHits {
 pub struct SerializedAggregations(Vec<u8>);
 
 impl SerializedAggregations {
+    /// Encodes intermediate results. Fails if they cannot be serialized as MessagePack.
     pub fn of(part: &IntermediateAggregationResults) -> Result<Self, SearchError> {
         let packed = rmp_serde::to_vec(part).map(Self);
         packed.map_err(|error| SearchError::Failed(error.to_string()))
     }
 
+    /// Decodes the results. Fails if the bytes are not what [`Self::of`] writes.
     pub fn open(self) -> Result<IntermediateAggregationResults, SearchError> {
         rmp_serde::from_slice(&self.0).map_err(|error| SearchError::Failed(error.to_string()))
     }
@@ -185,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mixed_kinds_become_wider() {
+    fn mixed_field_types_widen_to_a_common_type() {
         assert_eq!(FieldType::Long.with(FieldType::Double), FieldType::Double);
         assert_eq!(FieldType::Long.with(FieldType::Text), FieldType::Text);
         assert_eq!(FieldType::Date.with(FieldType::Date), FieldType::Date);

@@ -34,10 +34,10 @@ pub struct BatchSpan {
     pub header: BatchHeader,
 }
 
-/// Patches the batches of an entry that starts at `next_offset`.
+/// Sets the base offset and leader epoch in the batches of an entry that starts at `next_offset`.
 ///
-/// The error names the group and the entry. If this replica's log differs from the leader's, the
-/// error has the offset and the epoch of both.
+/// Fails if a batch is malformed, the term or the record count overflows, or the leader has set other values.
+/// The error names the group and the entry, and for diverged logs the offset and the epoch of both.
 pub fn patch_entry(
     payload: Bytes,
     group: GroupId,
@@ -91,7 +91,7 @@ fn patched(payload: Bytes, batches: &[(BatchSpan, i64)], epoch: i32) -> Bytes {
     bytes.freeze()
 }
 
-/// Iterates over the batches of a payload. The payload must contain nothing else.
+/// Iterates over the record batches of a payload. Ends with an error at a malformed or truncated batch.
 pub fn walk(payload: &[u8]) -> impl Iterator<Item = io::Result<BatchSpan>> {
     let mut start = 0;
     std::iter::from_fn(move || {
@@ -154,7 +154,7 @@ pub mod tests {
     }
 
     #[test]
-    fn batches_get_the_running_sum_and_the_entrys_term() {
+    fn batches_get_consecutive_offsets_and_the_term_as_leader_epoch() {
         let two = [batch(3, 10, 20), batch(2, 7, 0)].concat();
         let patched_entry = patch_at(Bytes::from(two), 100).unwrap();
         assert_eq!(
@@ -169,7 +169,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_leaders_stamp_is_compared() {
+    fn a_base_offset_set_by_the_leader_must_match_the_local_log() {
         let patched_entry = patch_at(batch(3, 1, 5), 100).unwrap().payload;
         assert_eq!(
             patch_at(patched_entry.clone(), 100).unwrap().payload,
@@ -183,7 +183,7 @@ pub mod tests {
     }
 
     #[test]
-    fn what_is_no_batch_is_refused() {
+    fn a_payload_that_is_not_a_record_batch_is_rejected() {
         assert!(patch_at(Bytes::from_static(b"no batch"), 0).is_err());
         let cut = batch(1, 1, 30).slice(..70);
         assert!(patch_at(cut, 0).is_err());

@@ -191,7 +191,7 @@ mod tests {
                         2808301838016a06080310011808720b080112076d656d626572737a0408031009";
 
     #[test]
-    fn a_checkpoint_survives_its_bytes() {
+    fn checkpoint_encoding_round_trips() {
         let at = LogPosition { term: 3, index: 9 };
         let view = LogView {
             kind: Some(LogKind::Opaque),

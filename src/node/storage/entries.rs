@@ -76,6 +76,7 @@ pub fn on_disk(visible: &VisibleLog, range: &Range<u64>) -> Option<SegmentRange>
 }
 
 impl ConsecutiveEntries {
+    /// Converts to log entries. Fails if the bytes do not match the index rows.
     pub fn entries(self) -> io::Result<Vec<LogEntry>> {
         let payloads = match self.bytes {
             EntryBytes::Each(payloads) => payloads,
@@ -181,7 +182,7 @@ impl BatchCollector {
         self.max_bytes.saturating_sub(self.taken)
     }
 
-    /// Adds the batches that are in the offset range.
+    /// Adds the batches that are in the offset range. Fails on a malformed batch.
     pub fn take(&mut self, group: GroupId, chunk: ConsecutiveEntries) -> io::Result<()> {
         for piece in chunk.data() {
             let mut part: Option<Range<usize>> = None;

@@ -24,6 +24,7 @@ pub struct EpochStart {
 pub struct EpochTable(pub Vec<EpochStart>);
 
 impl EpochTable {
+    /// Records the start of a new term at `offset`, if the entry `at` begins one.
     pub fn append(&mut self, at: LogPosition, offset: i64) {
         if self.0.last().is_none_or(|last| last.term != at.term) {
             self.0.push(EpochStart {
@@ -72,7 +73,8 @@ impl EpochTable {
         (found, higher.offset.max(log_start))
     }
 
-    /// The epoch of the record at `offset`. The offset must be in the log.
+    /// The epoch of the record at `offset`. The offset must be in the log. `None` if it is before the first
+    /// epoch.
     pub fn at(&self, offset: i64) -> Option<i32> {
         self.visible()
             .take_while(|start| start.offset <= offset)
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_end_as_in_kafkas_cache() {
+    fn epoch_end_offsets_match_kafkas_leader_epoch_cache() {
         let terms = table();
         assert_eq!(terms.end_of(5, 0, 40), (5, 40));
         assert_eq!(terms.end_of(6, 0, 40), (-1, -1));
@@ -115,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn records_have_the_epoch_that_was_there() {
+    fn an_offset_maps_to_the_leader_epoch_of_its_record() {
         let terms = table();
         assert_eq!(terms.at(9), Some(1));
         assert_eq!(terms.at(10), Some(3));
@@ -123,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_brings_an_empty_term_back() {
+    fn a_truncation_makes_an_empty_term_visible_again() {
         let mut terms = table();
         terms.truncate(Some(5));
         assert_eq!(terms.end_of(2, 0, 10), (2, 10));
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_keeps_the_term_that_covers_the_front() {
+    fn a_purge_keeps_the_term_at_the_log_start() {
         let mut terms = table();
         terms.purge(7);
         assert_eq!(terms.0[0].term, 3);

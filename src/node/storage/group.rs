@@ -64,8 +64,7 @@ pub fn directory(id: GroupId) -> String {
 }
 
 impl GroupLog {
-    /// Returns a group's log. Creates it if it does not exist. If the log has entries, it must
-    /// already have this kind.
+    /// Opens or creates a group's log. Fails if it has entries of another kind, or if it cannot be created.
     pub fn open(storage: &Storage, id: GroupId, kind: LogKind) -> io::Result<Self> {
         // Locked until the first record is queued, so that the log cannot be removed before that.
         let mut groups = storage.shared().groups();
@@ -92,7 +91,7 @@ impl GroupLog {
         Ok(log)
     }
 
-    /// Removes a group's log. Every later call on it fails.
+    /// Removes a group's log, which then rejects changes. Fails if the storage has stopped.
     pub fn remove(storage: &Storage, id: GroupId) -> io::Result<()> {
         let mut groups = storage.shared().groups();
         let Some(inner) = groups.remove(&id) else {
@@ -175,7 +174,8 @@ impl GroupLog {
         shared.queue.push(op, urgency)
     }
 
-    /// Saves a vote. It is durable when `done` is called.
+    /// Saves a vote. It is durable when `done` is called. Fails if the log was removed or the storage has
+    /// stopped.
     pub fn save_vote(&self, vote: SavedVote, done: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         visible.view.vote = Some(vote);
@@ -183,8 +183,9 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Saves that the log may lack entries until it reaches `end`. If it has already reached `end`,
-    /// or if `end` is `None`, saves that the log is complete. Durable when `done` is called.
+    /// Saves that the log may lack entries until it reaches `end`. If it has already reached `end`, or if
+    /// `end` is `None`, saves that the log is complete. Durable when `done` is called. Fails if the log was
+    /// removed or the storage has stopped.
     pub fn lost_up_to(&self, end: Option<LogPosition>, done: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         let change = match end {
@@ -200,7 +201,8 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Saves the commit position. It is written with the log's next change or the next checkpoint.
+    /// Saves the commit position. It is written with the log's next change or the next checkpoint. Fails if
+    /// the storage has stopped.
     pub fn save_committed(&self, committed: Option<LogPosition>) -> io::Result<()> {
         let mut visible = self.inner.lock();
         visible.commit_unrecorded |= visible.view.committed != committed;
@@ -209,8 +211,8 @@ impl GroupLog {
         self.shared().queue.check()
     }
 
-    /// Removes all entries after `last`, or all entries if it is `None`. Adjusts the next offset
-    /// and the leader epochs.
+    /// Removes all entries after `last`, or all entries if it is `None`. Adjusts the next offset and the
+    /// leader epochs. Fails if that would remove a committed entry.
     pub fn truncate_after(&self, last: Option<LogPosition>) -> io::Result<()> {
         let mut visible = self.lock()?;
         let last = last.max(visible.view.purged);
@@ -262,8 +264,9 @@ impl GroupLog {
         Ok((row.end_offset(), row.end_position()))
     }
 
-    /// Removes the entries up to `upto`. Readers no longer see them; sealed segments are deleted
-    /// later, as whole files. The log start moves to the first remaining offset.
+    /// Removes the entries up to `upto`. Readers no longer see them; sealed segments are deleted later, as
+    /// whole files. The log start moves to the first remaining offset. Fails if `upto` is past the end of the
+    /// log.
     pub fn purge(&self, upto: LogPosition) -> io::Result<()> {
         let mut visible = self.lock()?;
         if visible.view.purged >= Some(upto) {
@@ -281,9 +284,9 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Removes all entries, because a snapshot from the leader replaces them. The next entry comes
-    /// after `at` and starts at `next_offset`. The compacted segments are those of the leader
-    /// ([`GroupLog::stage_copy`]).
+    /// Removes all entries, because a snapshot from the leader replaces them. The next entry comes after `at`
+    /// and starts at `next_offset`. The compacted segments are those of the leader
+    /// ([`GroupLog::stage_copy`]). Fails if the log was removed or the storage has stopped.
     pub fn reset(&self, at: LogPosition, next_offset: i64, done: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         let mut changes = vec![LogChange::Reset { at, next_offset }];
@@ -318,17 +321,19 @@ impl GroupLog {
             .ends_sealed_segment(index, segment_bytes)
     }
 
-    /// Stores a snapshot: `state` is the state after the entry `at`. It is durable on return.
+    /// Stores a snapshot: `state` is the state after the entry `at`. It is durable on return. Fails if a file
+    /// cannot be written or synced.
     pub fn save_snapshot(&self, at: LogPosition, state: &[u8]) -> io::Result<()> {
         self.inner.snapshots.save(at, state)
     }
 
-    /// The newest snapshot. After a restart, the entries after it are applied again.
+    /// The newest snapshot. After a restart, the entries after it are applied again. `None` if there is no
+    /// such snapshot. Fails if it is damaged or cannot be read.
     pub fn newest_snapshot(&self) -> io::Result<Option<(LogPosition, Bytes)>> {
         self.inner.snapshots.newest()
     }
 
-    /// The first snapshot at `at` or after it.
+    /// The first snapshot at or after `at`, if there is one. Fails if it is damaged or cannot be read.
     pub fn snapshot_from(&self, at: LogPosition) -> io::Result<Option<(LogPosition, Bytes)>> {
         self.inner.snapshots.from(at)
     }
@@ -407,7 +412,7 @@ impl VisibleLog {
         }
     }
 
-    /// Applies a change that may remove entries, and makes running reads start again.
+    /// Applies a change that may remove entries, and restarts running reads. Fails if the change is invalid.
     pub fn change(&mut self, change: &LogChange) -> io::Result<()> {
         self.generation += 1;
         self.view.apply(change).map(drop).map_err(rejected)

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_belongs_to_its_group_and_to_its_last_bit() {
+    fn an_index_row_of_another_group_or_with_a_flipped_bit_is_rejected() {
         let row = IndexRow {
             at: LogPosition { term: 2, index: 7 },
             kind: EntryKind::Data,

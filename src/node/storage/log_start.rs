@@ -13,6 +13,7 @@ use super::group::VisibleLog;
 /// Begins the data of an entry that moves the log start. The data is shorter than any record batch.
 const TAG: [u8; 4] = *b"from";
 
+/// The data of an entry that moves the log start to `offset`.
 pub fn encode_log_start(offset: i64) -> Bytes {
     Bytes::from([&TAG[..], &offset.to_be_bytes()].concat())
 }

@@ -207,6 +207,8 @@ pub enum StorageError {
 ///
 /// An append is visible to readers at once, and acknowledged when its callback ([`OnSynced`]) gets
 /// `Ok`. Calls on one log take effect in the order in which they are made.
+///
+/// Changes fail once the log was removed or the storage has stopped.
 #[derive(Clone)]
 pub struct GroupLog {
     storage: Storage,
@@ -228,8 +230,9 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Opens or creates the storage in `dir`, replays the write-ahead log and verifies all logs. If
-    /// `dir` has a file `power-cut`, a power loss is simulated first.
+    /// Opens or creates the storage in `dir`, replays the write-ahead log and verifies all logs. If `dir` has
+    /// a file `power-cut`, a power loss is simulated first. Fails on an I/O error. Damaged logs are not an
+    /// error: they are returned with the storage.
     pub fn open(
         dir: &Path,
         options: StorageOptions,
@@ -256,7 +259,8 @@ impl Storage {
         &self.threads.shared
     }
 
-    /// Returns a group's log. Creates it if it does not exist.
+    /// Returns a group's log. Creates it if it does not exist. Fails if the log has entries of another kind,
+    /// or if it must be created and the storage has stopped.
     pub fn group(&self, id: GroupId, kind: LogKind) -> Result<GroupLog, StorageError> {
         GroupLog::open(self, id, kind)
             .map_err(|source| storage_error(format!("cannot open the log of {id}"), source))
@@ -266,7 +270,7 @@ impl Storage {
         self.shared().groups().keys().copied().collect()
     }
 
-    /// Removes a group and its files.
+    /// Removes a group and its files. Fails if the storage has stopped.
     pub fn remove_group(&self, id: GroupId) -> Result<(), StorageError> {
         GroupLog::remove(self, id)
             .map_err(|source| storage_error(format!("cannot remove the log of {id}"), source))
@@ -282,7 +286,8 @@ impl Storage {
         }
     }
 
-    /// Syncs everything, so that the write-ahead log is no longer needed, and stops the threads.
+    /// Syncs everything, so that the write-ahead log is no longer needed, and stops the threads. Fails if a
+    /// disk error occurred, now or earlier.
     pub fn close(&self) -> Result<(), StorageError> {
         self.shared().queue.close();
         self.threads.join();
@@ -299,13 +304,14 @@ impl Storage {
         self.shared().disk.capacity.space()
     }
 
-    /// Reads the data directory's quota again. If there is one, measures the size of the stored
-    /// files. Blocks on file reads.
+    /// Reads the data directory's quota again. If there is one, measures the size of the stored files. Blocks
+    /// on file reads. Fails if the quota file is unreadable or invalid.
     pub fn measure_space(&self) -> io::Result<()> {
         self.shared().disk.capacity.measure()
     }
 
-    /// The size of the file system, and how many bytes this node can still write. May block.
+    /// The size of the file system, and how many bytes this node can still write. May block. Fails if the
+    /// file system does not report its size.
     pub fn disk_space(&self) -> io::Result<(i64, i64)> {
         let capacity = &self.shared().disk.capacity;
         Ok((capacity.total()?, capacity.left().max(0)))

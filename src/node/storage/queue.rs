@@ -107,7 +107,8 @@ impl WriteQueue {
         Ok(())
     }
 
-    /// Queues an operation. Operations take effect in the order of the calls.
+    /// Queues an operation. Operations take effect in the order of the calls. Fails if the storage has
+    /// stopped.
     pub fn push(&self, op: WriteOp, urgency: Urgency) -> io::Result<()> {
         let mut inner = self.inner();
         inner.check()?;

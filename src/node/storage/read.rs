@@ -36,14 +36,14 @@ const ATTEMPTS: usize = 16;
 static BATCH_READS: Semaphore = Semaphore::const_new(8);
 
 impl GroupLog {
-    /// Returns the entries of an index range in order: at most `max_bytes` of payload, but at least
-    /// one entry.
+    /// Returns the entries of an index range in order: at most `max_bytes` of payload, but at least one
+    /// entry. Fails if a segment is damaged or cannot be read.
     pub async fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         self.read_async(move |reader| reader.entries(range.clone(), max_bytes))
             .await
     }
 
-    /// Like [`GroupLog::read_batches`], without blocking.
+    /// Like [`GroupLog::read_batches`], with the same errors, but without blocking.
     pub async fn batches(&self, from: i64, below: i64, max_bytes: usize) -> io::Result<Bytes> {
         let _permit = BATCH_READS.acquire().await;
         self.read_async(move |reader| reader.batches(from, below, max_bytes))
@@ -75,15 +75,16 @@ impl GroupLog {
         }
     }
 
-    /// Returns whole batches below offset `below`, starting with the batch that contains `from`: at
-    /// most `max_bytes`, but at least one batch. `from` must be in `log_start..below`. Blocks while
-    /// it reads files, so async callers use [`GroupLog::batches`].
+    /// Returns whole batches below offset `below`, starting with the batch that contains `from`: at most
+    /// `max_bytes`, but at least one batch. `from` must be in `log_start..below`. Blocks while it reads
+    /// files, so async callers use [`GroupLog::batches`]. Fails if a segment is damaged or cannot be read.
     pub fn read_batches(&self, from: i64, below: i64, max_bytes: usize) -> io::Result<Bytes> {
         self.reader().batches(from, below, max_bytes)
     }
 
     /// The base offset of the first batch in a range of offsets whose largest timestamp is at least
-    /// `timestamp`. The batch may begin before the range. Blocks while it reads files.
+    /// `timestamp`. The batch may begin before the range. Blocks while it reads files. `None` if there is no
+    /// such batch. Fails if a segment is damaged or cannot be read.
     pub fn batch_with_timestamp(
         &self,
         timestamp: i64,
@@ -105,8 +106,9 @@ impl GroupLog {
         })
     }
 
-    /// The base offset of the batch with the largest timestamp in a range of offsets. The batch may
-    /// begin before the range. Blocks while it reads files.
+    /// The base offset of the batch with the largest timestamp in a range of offsets. The batch may begin
+    /// before the range. Blocks while it reads files. `None` if there is no such batch. Fails if a segment is
+    /// damaged or cannot be read.
     pub fn batch_with_max_timestamp(&self, offsets: Range<i64>) -> io::Result<Option<i64>> {
         let reader = self.reader();
         reader.retry_if_truncated(|| {
@@ -132,6 +134,7 @@ impl GroupLog {
         })
     }
 
+    /// The offset that the next record gets.
     pub fn log_end(&self) -> i64 {
         self.inner.lock().view.next_offset
     }
@@ -166,6 +169,8 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// The synchronous form of [`GroupLog::entries`]. Also fails as [`Self::files`] does if an entry is on
+    /// disk.
     pub fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         self.retry_if_truncated(|| {
             let Some(first) = self.log.lock().view.first_index() else {
@@ -262,6 +267,7 @@ impl Reader<'_> {
         Err(io::Error::new(io::ErrorKind::Interrupted, what))
     }
 
+    /// Fails with `WouldBlock` if this reader may only read from memory.
     pub fn files(&self) -> io::Result<&SegmentFileCache> {
         self.files.ok_or(io::ErrorKind::WouldBlock.into())
     }

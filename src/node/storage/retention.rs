@@ -116,7 +116,8 @@ impl GroupLog {
         newest_first.find(|seal| self.inner.snapshots.has(*seal))
     }
 
-    /// Removes the compacted segments that exceed a limit, or whose records clients have deleted.
+    /// Removes the compacted segments that exceed a limit, or whose records clients have deleted. Fails if
+    /// the log was removed or the storage has stopped.
     pub fn expire_compacted(&self, limits: RetentionLimits) -> io::Result<()> {
         let visible = self.lock()?;
         let (view, deleted_before) = (&visible.view, visible.deleted_before);

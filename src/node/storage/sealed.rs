@@ -19,13 +19,13 @@ pub fn copy_name(path: &str) -> String {
     format!("{path}.copy")
 }
 
-/// Replaces both copies of a file. Both are durable on return.
+/// Replaces both copies of a file. Both are durable on return. Fails if a file cannot be written or synced.
 pub fn replace(disk: &Arc<Disk>, path: &str, bytes: &[u8]) -> io::Result<()> {
     disk.replace(path, bytes)?;
     disk.replace(&copy_name(path), bytes)
 }
 
-/// Deletes both copies of a file, if they exist.
+/// Deletes both copies of a file, if they exist. Fails if a file cannot be deleted.
 pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
     disk.remove(path)?;
     disk.remove(&copy_name(path))
@@ -33,8 +33,8 @@ pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
 
 /// Reads the first valid copy of a file and restores the other copy from it.
 ///
-/// Returns `None` if there is no copy. If all copies are damaged, returns the error of the first
-/// one.
+/// Returns `None` if there is no copy. If all copies are damaged, returns the error of the first one. An I/O
+/// error means that the disk failed.
 pub fn load<T>(
     disk: &Arc<Disk>,
     path: &str,
@@ -132,7 +132,7 @@ mod tests {
     const MAGIC: [u8; 8] = *b"testfile";
 
     #[test]
-    fn a_body_survives_and_any_damage_is_named() {
+    fn a_file_body_round_trips_and_any_damage_is_reported() {
         let sealed = seal(MAGIC, b"body");
         assert_eq!(unseal(MAGIC, &sealed), Ok(&b"body"[..]));
         assert!(unseal(*b"otherone", &sealed).is_err());

@@ -36,7 +36,7 @@ impl SegmentFileCache {
         }
     }
 
-    /// Opens an existing file, or returns its open handle.
+    /// Opens an existing file, or returns its open handle. Fails if the file is missing or cannot be opened.
     pub fn get(&self, path: &str) -> io::Result<Arc<DiskFile>> {
         let mut open = self.open();
         open.clock += 1;
@@ -50,6 +50,7 @@ impl SegmentFileCache {
         Ok(file)
     }
 
+    /// Creates an empty file and caches its handle. Fails as [`Disk::create`] does.
     pub fn create(&self, path: &str) -> io::Result<Arc<DiskFile>> {
         let file = Arc::new(self.disk.create(path)?);
         self.open().insert(path, &file);
@@ -92,7 +93,8 @@ impl SegmentFileCache {
         (index..).zip(bytes.chunks(ROW)).map(decode).collect()
     }
 
-    /// Reads the payloads of consecutive entries in one segment, and checks their checksums.
+    /// Reads the payloads of consecutive entries in one segment, and checks their checksums. Fails if the
+    /// file cannot be read, a row points past its end, or a checksum is wrong.
     pub fn data(&self, directory: &str, segment: &Segment, rows: &[IndexRow]) -> io::Result<Bytes> {
         let (Some(first), Some(last)) = (rows.first(), rows.last()) else {
             return Ok(Bytes::new());

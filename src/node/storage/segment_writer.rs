@@ -83,7 +83,8 @@ impl SegmentWriter {
         }
     }
 
-    /// Writes records that all belong to one group, in the order of the write-ahead log.
+    /// Writes records that all belong to one group, in the order of the write-ahead log. Fails if a change is
+    /// invalid for the log, or a segment cannot be written.
     pub fn apply(&mut self, records: &[WrittenRecord<'_>]) -> io::Result<()> {
         // Consecutive entries of one segment are written together, even if there is a new commit
         // position between them.
@@ -111,7 +112,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Stores the number of a synced batch in a file that recovery reads after a kill ([`synced`]).
+    /// Stores the number of a synced batch in a file that recovery reads after a kill ([`synced`]). Fails if
+    /// that file cannot be written.
     pub fn note_synced(&mut self, batch: BatchId) -> io::Result<()> {
         if batch.unsynced {
             return Ok(());
@@ -194,8 +196,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Syncs everything written so far, writes a checkpoint, and deletes obsolete files. Replay
-    /// will start at `wal_position`.
+    /// Syncs everything written so far, writes a checkpoint, and deletes obsolete files. Replay will start at
+    /// `wal_position`. Fails if a file cannot be written, synced or deleted.
     pub fn checkpoint(&mut self, wal_position: WalPosition, live: &LiveLogs) -> io::Result<()> {
         for (id, written) in &mut self.groups {
             written.sync(&self.disk, &self.file_cache, &directory(*id))?;
@@ -248,6 +250,7 @@ impl SegmentWriter {
 }
 
 impl FlushedLog {
+    /// A log that recovery found on disk. `group_seq` is the number of its last applied record.
     pub fn found(view: LogView, group_seq: u64) -> Self {
         Self {
             view,

@@ -60,7 +60,8 @@ impl SnapshotFiles {
         }
     }
 
-    /// Finds the snapshots of a group. Renames damaged ones and returns their errors.
+    /// Finds the snapshots of a group. Renames damaged ones and returns their errors. An I/O error means that
+    /// the disk failed.
     pub fn find(disk: &Arc<Disk>, group: GroupId) -> io::Result<(Self, Vec<String>)> {
         let snapshots = Self::new(disk, group);
         let mut damaged = Vec::new();
@@ -84,14 +85,15 @@ impl SnapshotFiles {
         Ok((snapshots, damaged))
     }
 
-    /// Returns the report of a snapshot that an earlier read found damaged and renamed.
+    /// Returns the report of a snapshot that an earlier read found damaged and renamed. `None` if there is
+    /// none. Fails if the directory cannot be listed.
     pub fn renamed(&self) -> io::Result<Option<String>> {
         let mut names = self.disk.list(&self.directory)?.into_iter();
         let name = names.find(|name| name.contains(&format!("{SUFFIX}.bad-")));
         Ok(name.map(|name| format!("{}/{name} is a damaged snapshot", self.directory)))
     }
 
-    /// Stores a snapshot. It is durable on return.
+    /// Stores a snapshot. It is durable on return. Fails if a file cannot be written or synced.
     pub fn save(&self, at: LogPosition, state: &[u8]) -> io::Result<()> {
         let mut body = Vec::with_capacity(state.len() + 16);
         body.extend(at.index.to_le_bytes());
@@ -107,7 +109,8 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// Deletes an obsolete file of the group, unless a new snapshot was stored under the same name.
+    /// Deletes an obsolete file of the group, unless a new snapshot was stored under the same name. Fails if
+    /// a file cannot be deleted.
     pub fn discard(&self, file: &str) -> io::Result<()> {
         let files = self.files();
         if !position(file).is_some_and(|at| self.has(at)) {
@@ -117,12 +120,14 @@ impl SnapshotFiles {
         Ok(())
     }
 
+    /// `None` if there is no such snapshot. Fails if it is damaged or cannot be read.
     pub fn newest(&self) -> io::Result<Option<(LogPosition, Bytes)>> {
         let newest = self.known().last_key_value().map(position_of);
         self.read_known(newest)
     }
 
-    /// The first snapshot at `at` or after it.
+    /// The first snapshot at `at` or after it. `None` if there is no such snapshot. Fails if it is damaged or
+    /// cannot be read.
     pub fn from(&self, at: LogPosition) -> io::Result<Option<(LogPosition, Bytes)>> {
         let first = self.known().range(at.index..).next().map(position_of);
         self.read_known(first)

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sync_falls_into_its_bucket() {
+    fn a_sync_is_counted_in_its_latency_bucket() {
         let mut stats = StorageStats::default();
         stats.add_sync(Duration::from_micros(150));
         stats.add_sync(Duration::from_secs(5));

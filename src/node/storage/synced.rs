@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_note_proves_anything() {
+    fn a_truncated_or_corrupt_sync_marker_decodes_as_zero() {
         let bytes = encode(77);
         assert_eq!(decode(&bytes), 77);
         assert_eq!(decode(&bytes[..LEN - 1]), 0);

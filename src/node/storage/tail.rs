@@ -31,11 +31,12 @@ impl Tail {
         });
     }
 
-    /// The index of the first entry in memory.
+    /// The index of the first entry in memory. `None` if the tail is empty.
     pub fn first(&self) -> Option<u64> {
         self.0.front().map(|entry| entry.row.at.index)
     }
 
+    /// `None` if the entry with this log index is not in memory.
     pub fn get(&self, index: u64) -> Option<&TailEntry> {
         let at = index.checked_sub(self.first()?)?;
         self.0.get(at as usize)

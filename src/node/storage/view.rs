@@ -122,7 +122,7 @@ impl LogView {
         self.must_open || self.segments.last().is_none_or(full)
     }
 
-    /// The segment that contains an entry.
+    /// The segment that contains an entry. `None` if no segment has this log index.
     pub fn segment_of(&self, index: u64) -> Option<&Segment> {
         let after = self
             .segments
@@ -172,7 +172,8 @@ impl LogView {
         Ok(Vec::new())
     }
 
-    /// Appends an entry and returns the position of its bytes in the segment.
+    /// Appends an entry and returns the position of its bytes in the segment. Fails if its index, term or
+    /// offset does not continue the log, or if no segment is open.
     pub fn append(&mut self, entry: &StoredEntry) -> Result<u64, InvalidChange> {
         self.check_append(entry)?;
         if let Some(number) = entry.opens {
@@ -419,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_does_not_fit_is_refused() {
+    fn an_entry_that_does_not_continue_the_log_is_rejected() {
         let mut view = LogView::default();
         grow(&mut view, 2);
         let mut entry = StoredEntry {

@@ -59,7 +59,7 @@ pub fn path(number: u64) -> String {
     format!("{DIRECTORY}/wal-{number:016x}.log")
 }
 
-/// Parses the number in the name of a write-ahead log file.
+/// Parses the number in the name of a write-ahead log file. `None` for the name of any other file.
 pub fn number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("wal-")?.strip_suffix(".log")?;
     u64::from_str_radix(digits, 16).ok()
@@ -93,8 +93,8 @@ impl WalFileAllocator {
         }
     }
 
-    /// Keeps a file for recycling, or deletes it. Called after a checkpoint, for each file that
-    /// replay no longer needs.
+    /// Keeps a file for recycling, or deletes it. Called after a checkpoint, for each file that replay no
+    /// longer needs. Fails if the file cannot be opened or deleted.
     pub fn retire(&self, number: u64) -> io::Result<()> {
         let path = path(number);
         if !self.disk.exists(&path) {
@@ -213,7 +213,8 @@ impl Wal {
         }
     }
 
-    /// Opens or creates the current file, so that the first batch does not have to wait for it.
+    /// Opens or creates the current file, so that the first batch does not have to wait for it. Fails if the
+    /// file cannot be opened or written.
     pub fn warm_up(&mut self) -> io::Result<()> {
         let path = path(self.end.file);
         if self.end.position == START || !self.allocator.disk.exists(&path) {
@@ -229,7 +230,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes a batch, syncs it if needed, and returns the position after it.
+    /// Writes a batch, syncs it if needed, and returns the position after it. Fails if the write, the sync or
+    /// the creation of the next file fails.
     pub fn write(
         &mut self,
         records: &[&WalRecord],
@@ -292,7 +294,8 @@ impl Wal {
         self.sync == SyncMode::Os
     }
 
-    /// Starts to create the next file once the current one is half full.
+    /// Starts to create the next file once the current one is half full. Fails if the thread for that cannot
+    /// be started.
     pub fn preallocate_next(&mut self) -> io::Result<()> {
         let half = self
             .current

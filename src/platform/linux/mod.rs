@@ -33,8 +33,8 @@ pub const MAX_SOCKET_PATH: usize = 107;
 /// The `nice` value of background threads. 0 is the normal priority, 19 the lowest.
 const NICENESS: i32 = 10;
 
-/// Makes the kernel kill this process when the thread that spawned it ends, even if this process is
-/// paused. `exec` keeps this setting.
+/// Makes the kernel kill this process when the thread that spawned it ends, even if this process is paused.
+/// `exec` keeps this setting. Fails if the kernel rejects the `prctl` call.
 pub fn die_with_parent() -> io::Result<()> {
     Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?)
 }

@@ -25,6 +25,7 @@ pub struct Pipe {
 }
 
 impl Pipe {
+    /// Creates a non-blocking pipe. Fails if no file descriptors are free.
     pub fn open() -> io::Result<Self> {
         let (exit, entrance) = pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)?;
         // The kernel refuses this if all pipes of the user together have reached their limit. The
@@ -44,7 +45,8 @@ impl Pipe {
 
     /// Moves available bytes from the source into the pipe. Returns 0 at the end of the source.
     ///
-    /// The pipe must be empty. Otherwise "would block" could also mean that the pipe is full.
+    /// The pipe must be empty. Otherwise "would block" could also mean that the pipe is full. Fails on a
+    /// socket error, or with `WouldBlock` if the source has no data.
     pub fn fill(&mut self, source: &TcpStream) -> io::Result<usize> {
         assert!(self.filled == 0, "a pipe is filled when it is empty");
         let moved = source.try_io(Interest::READABLE, || transfer(source, &self.entrance))?;
@@ -52,14 +54,15 @@ impl Pipe {
         Ok(moved)
     }
 
-    /// Writes as much to the sink as it accepts.
+    /// Writes as much to the sink as it accepts. Returns the number of bytes. Fails on a socket error, or
+    /// with `WouldBlock` if the sink is full.
     pub fn drain(&mut self, sink: &TcpStream) -> io::Result<usize> {
         let moved = sink.try_io(Interest::WRITABLE, || transfer(&self.exit, sink))?;
         self.filled -= moved;
         Ok(moved)
     }
 
-    /// Moves the content to memory, where it can wait until a fault ends.
+    /// Moves the content to memory, where it can wait until a fault ends. Fails if the pipe cannot be read.
     pub fn into_content(mut self) -> io::Result<Vec<u8>> {
         let mut content = vec![0; self.filled];
         self.exit.read_exact(&mut content)?;

@@ -20,20 +20,23 @@ pub const HAS_LOOPBACK_RANGE: bool = false;
 pub const HAS_CONTAINER_BRIDGE: bool = false;
 pub const MAX_SOCKET_PATH: usize = 103;
 
+/// Does nothing and never fails: this needs Linux's parent-death signal.
 #[expect(clippy::unnecessary_wraps, reason = "on Linux it can fail")]
 pub fn die_with_parent() -> io::Result<()> {
     Ok(())
 }
 
-/// The caller writes and syncs instead. On macOS, a sync of Rust's standard library is `F_FULLFSYNC`,
-/// the only one that survives a power loss.
+/// Always `None`: the caller writes and syncs instead. On macOS, a sync of Rust's standard library is
+/// `F_FULLFSYNC`, the only one that survives a power loss.
 pub fn open_direct(_path: &Path) -> Option<File> {
     None
 }
 
-/// `setpriority` would slow down the whole process.
+/// Does nothing, because `setpriority` would slow down the whole process.
 pub fn lower_priority() {}
 
+/// The process that listens on a loopback port. `None` if there is none, or if it is not visible to this
+/// user.
 pub fn listening_pid(port: u16) -> Option<u32> {
     let conflicts = |one: &Listener| {
         let ip = one.socket.ip().to_canonical();
@@ -45,7 +48,8 @@ pub fn listening_pid(port: u16) -> Option<u32> {
     all.filter(conflicts).map(|one| one.process.pid).min()
 }
 
-/// A child inherits an ignored signal, and `sigaction` needs unsafe code.
+/// Whether this process ignores SIGHUP. Tests it in a child shell, which inherits an ignored signal, because
+/// `sigaction` needs unsafe code.
 #[expect(clippy::disallowed_methods, reason = "the shell exits at once")]
 pub fn ignores_hangup() -> bool {
     let mut shell = std::process::Command::new("/bin/sh");

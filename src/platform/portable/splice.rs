@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 pub enum Pipe {}
 
 impl Pipe {
+    /// Always fails with `Unsupported`, because `splice` needs Linux. The other methods are unreachable.
     pub fn open() -> io::Result<Self> {
         Err(io::ErrorKind::Unsupported.into())
     }

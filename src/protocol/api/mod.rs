@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_row_is_within_what_the_codec_knows() {
+    fn the_codec_covers_every_supported_api_version() {
         for row in SUPPORTED_APIS {
             let codec = row.key.valid_versions();
             assert!(codec.min <= row.min && row.max <= codec.max, "{row:?}");
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_found_once_and_strangers_not_at_all() {
+    fn api_keys_are_unique_and_unknown_keys_are_not_found() {
         for row in SUPPORTED_APIS {
             assert_eq!(supported_api(row.key as i16), Some(row));
         }
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_is_advertised_from_zero() {
+    fn produce_is_advertised_from_version_zero() {
         let produce = supported_api(0).unwrap();
         assert_eq!(produce.advertised_min, 0);
         assert!(!produce.supports(2) && produce.supports(3));

@@ -15,8 +15,9 @@ pub struct RequestHead {
     pub correlation_id: i32,
 }
 
-/// Reads the first eight bytes without the codec. The codec cannot decode an ApiVersions request of
-/// an unsupported version, but the response needs the request's correlation id.
+/// Reads the first eight bytes without the codec. The codec cannot decode an ApiVersions request of an
+/// unsupported version, but the response needs the request's correlation id. Fails if the frame is shorter
+/// than eight bytes.
 pub fn peek(frame: &[u8]) -> Result<RequestHead, FrameError> {
     let Some(&[k0, k1, v0, v1, c0, c1, c2, c3]) = frame.first_chunk::<8>() else {
         return Err(FrameError::TooShort { len: frame.len() });
@@ -37,7 +38,7 @@ pub fn is_transactional(frame: &[u8]) -> bool {
     };
     let client_id = frame
         .get(8..10)
-        .map(|it| i16::from_be_bytes([it[0], it[1]]));
+        .map(|bytes| i16::from_be_bytes([bytes[0], bytes[1]]));
     let length = usize::try_from(client_id.unwrap_or(-1)).unwrap_or(0);
     let rest = frame.get(10 + length..).unwrap_or_default();
     match head.api_version {
@@ -48,7 +49,7 @@ pub fn is_transactional(frame: &[u8]) -> bool {
 }
 
 impl RequestHead {
-    /// The API, if this version of it is supported.
+    /// Fails if the API key is unknown or this version of it is not supported.
     pub fn supported_api(self) -> Result<ApiKey, FrameError> {
         let row = api::supported_api(self.api_key).ok_or(FrameError::UnknownApi(self))?;
         if row.supports(self.api_version) {

@@ -13,10 +13,11 @@ pub struct Request {
     pub body: RequestKind,
 }
 
-/// Decodes a frame (without its length field) that begins with a request. Bytes after the request's
-/// last field are ignored.
+/// Decodes a frame (without its length field) that begins with a request. Bytes after the request's last
+/// field are ignored.
 ///
-/// Byte fields of the body are slices of the frame.
+/// Byte fields of the body are slices of the frame. Fails if the API or version is not supported, or if the
+/// frame is malformed.
 pub fn decode_request(frame: Bytes) -> Result<Request, FrameError> {
     let head = head::peek(&frame)?;
     let key = head.supported_api()?;

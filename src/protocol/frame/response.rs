@@ -34,11 +34,11 @@ fn encode(
     Ok(body.encode(frame, version)?)
 }
 
-/// Decodes a frame (without its length field) that contains exactly the response to a request of
-/// this API and version. Returns its correlation id and the message.
+/// Decodes a frame (without its length field) that contains exactly the response to a request of this API and
+/// version. Returns its correlation id and the message.
 ///
-/// Byte fields of the body are slices of the frame. An ApiVersions response with
-/// UNSUPPORTED_VERSION is decoded as version 0.
+/// Byte fields of the body are slices of the frame. An ApiVersions response with UNSUPPORTED_VERSION is
+/// decoded as version 0. Fails if the API or version is not supported, or if the frame is malformed.
 pub fn decode_response(
     key: ApiKey,
     version: i16,

@@ -26,7 +26,7 @@ fn heartbeat() -> RequestKind {
 }
 
 #[test]
-fn a_request_arrives_as_it_was_sent() {
+fn a_request_frame_round_trips() {
     for version in 0..=4 {
         let frame = encode_request(ApiKey::Heartbeat, version, 99, "me", &heartbeat()).unwrap();
         let request = decode_request(without_length(&frame)).unwrap();
@@ -42,7 +42,7 @@ fn a_request_arrives_as_it_was_sent() {
 }
 
 #[test]
-fn a_response_arrives_as_it_was_sent() {
+fn a_response_frame_round_trips() {
     let body = ResponseKind::Heartbeat(HeartbeatResponse::default().with_error_code(27));
     for version in 0..=4 {
         let head = RequestHead {
@@ -70,7 +70,7 @@ fn an_api_versions_response_never_has_tags_in_its_header() {
 }
 
 #[test]
-fn a_version_from_the_future_is_told_apart_from_an_unknown_api() {
+fn an_unsupported_version_is_distinguished_from_an_unknown_api() {
     let peeked = |bytes: &'static [u8]| decode_request(Bytes::from_static(bytes)).unwrap_err();
     let future = peeked(&[0, 18, 0, 99, 0, 0, 0, 42, 0xde, 0xad]);
     let FrameError::UnsupportedVersion(head) = future else {
@@ -96,7 +96,7 @@ fn a_version_from_the_future_is_told_apart_from_an_unknown_api() {
 }
 
 #[test]
-fn the_client_reads_a_refusal_of_its_version_as_version_zero() {
+fn an_unsupported_version_response_is_decoded_as_api_versions_v0() {
     let range = ApiVersion::default().with_api_key(18).with_max_version(2);
     let refusal = ApiVersionsResponse::default()
         .with_error_code(35)
@@ -115,7 +115,7 @@ fn the_client_reads_a_refusal_of_its_version_as_version_zero() {
 }
 
 #[test]
-fn null_and_empty_topics_stay_apart() {
+fn null_and_empty_topic_lists_are_encoded_differently() {
     for (topics, wire) in [(None, [255, 255, 255, 255]), (Some(vec![]), [0, 0, 0, 0])] {
         let body = RequestKind::Metadata(MetadataRequest::default().with_topics(topics));
         let frame = encode_request(ApiKey::Metadata, 1, 1, "", &body).unwrap();
@@ -144,7 +144,7 @@ fn a_field_that_the_version_lacks_is_an_encode_error() {
 }
 
 #[test]
-fn only_served_versions_are_encoded() {
+fn only_supported_versions_are_encoded() {
     let body = RequestKind::ApiVersions(ApiVersionsRequest::default());
     let refused = encode_request(ApiKey::ApiVersions, 5, 1, "", &body).unwrap_err();
     assert!(

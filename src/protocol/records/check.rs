@@ -50,7 +50,8 @@ impl Iterator for Batches {
     }
 }
 
-/// Splits `bytes` into its complete batches; an incomplete one at the end is dropped.
+/// Splits `bytes` into its complete batches; an incomplete one at the end is dropped. Fails on an invalid
+/// batch header.
 pub fn split(bytes: Bytes) -> Result<Vec<Bytes>, RecordError> {
     Batches::new(bytes).collect()
 }

@@ -23,6 +23,7 @@ const XERIAL_BLOCK: usize = 32 << 10;
 /// declares a better one is rejected before memory is allocated for it.
 const SNAPPY_BEST_RATIO: usize = 22;
 
+/// Fails if the data is corrupt or expands beyond the size limit.
 pub fn decompress(codec: Compression, data: &[u8]) -> Result<Vec<u8>, RecordError> {
     match codec {
         Compression::None => Ok(data.to_vec()),
@@ -102,8 +103,8 @@ fn torn_snappy() -> RecordError {
     RecordError::Decompression("a snappy stream ends within a block".into())
 }
 
-/// Compresses the records of one batch and appends them to `out`, in the format that Java clients
-/// read.
+/// Compresses the records of one batch and appends them to `out`, in the format that Java clients read. Fails
+/// only if the codec's encoder does.
 pub fn compress(codec: Compression, data: &[u8], out: &mut BytesMut) -> io::Result<()> {
     match codec {
         Compression::None => out.put_slice(data),

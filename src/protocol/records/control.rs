@@ -61,7 +61,8 @@ impl Marker {
         batch.build()
     }
 
-    /// Reads the marker in a complete batch; `None` if the batch ends no transaction.
+    /// Reads the marker in a complete batch; `None` if the batch ends no transaction. Fails if the batch is
+    /// malformed or the marker is incomplete.
     pub fn parse(batch: &Bytes) -> Result<Option<Self>, RecordError> {
         let header = BatchHeader::parse(batch)?;
         if !header.is_control() || !header.is_transactional() {
@@ -102,7 +103,7 @@ mod tests {
     };
 
     #[test]
-    fn a_marker_survives_its_bytes() {
+    fn transaction_marker_encoding_round_trips() {
         for (result, outcome) in [
             (TransactionResult::Abort, None),
             (TransactionResult::Commit, Some(7)),
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_has_kafkas_bytes() {
+    fn a_transaction_marker_matches_kafkas_encoding() {
         let batch = MARKER.build(0);
         // Length, attributes, two deltas; key: version 0, type 1; value: version 0, epoch 5.
         let record = [32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 5, 0];
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn other_batches_are_no_markers() {
+    fn other_batches_do_not_parse_as_transaction_markers() {
         let mut data = BatchBuilder::new().producer(9, 0, 0).transactional();
         data.push(0, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]);
         assert_eq!(Marker::parse(&data.build()), Ok(None));

@@ -26,8 +26,8 @@ pub struct KeyedRecord<'a> {
     pub is_tombstone: bool,
 }
 
-/// Returns a complete batch with only those records for which `keeps` returns true; `None` if there
-/// is none.
+/// Returns a complete batch with only those records for which `keeps` returns true; `None` if there is none.
+/// Fails if the batch is malformed or cannot be decompressed.
 pub fn filter(
     batch: &Bytes,
     mut keeps: impl FnMut(KeyedRecord<'_>) -> bool,
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_other_records_do_not_change() {
+    fn filtering_leaves_the_kept_records_unchanged() {
         use Compression::{Gzip, Lz4, None, Snappy, Zstd};
         for codec in [None, Gzip, Snappy, Lz4, Zstd] {
             let batch = batch(codec);

@@ -37,6 +37,7 @@ pub enum Compression {
 }
 
 impl Compression {
+    /// Fails if the attributes name an unknown codec.
     pub fn from_attributes(attributes: i16) -> Result<Self, RecordError> {
         match attributes & CODEC_MASK {
             0 => Ok(Self::None),
@@ -48,6 +49,7 @@ impl Compression {
         }
     }
 
+    /// The codec's bits in the attributes of a batch.
     pub fn attributes(self) -> i16 {
         self as i16
     }
@@ -91,7 +93,8 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Parses the header at the start of `bytes`; the rest of the batch may be missing.
+    /// Parses the header at the start of `bytes`; the rest of the batch may be missing. Fails if the header
+    /// is truncated, the magic byte is not 2, or the batch length is too small.
     pub fn parse(bytes: &[u8]) -> Result<Self, RecordError> {
         check_magic(bytes)?;
         let Some((header, _)) = bytes.split_first_chunk::<HEADER_LEN>() else {
@@ -117,6 +120,7 @@ impl BatchHeader {
             .saturating_add(i64::from(self.last_offset_delta))
     }
 
+    /// Fails if the attributes name an unknown codec.
     pub fn compression(&self) -> Result<Compression, RecordError> {
         Compression::from_attributes(self.attributes)
     }

@@ -41,7 +41,7 @@ pub fn set_append_time(batch: &mut [u8], timestamp: i64) {
 
 /// Returns the batch with its records compressed by `codec`.
 ///
-/// The batch must be complete and validated.
+/// The batch must be complete and validated. Fails if its records cannot be decompressed.
 pub fn recompress(batch: &[u8], codec: Compression) -> Result<Bytes, RecordError> {
     let header = BatchHeader::parse(batch)?;
     let records = decompress(header.compression()?, &batch[HEADER_LEN..header.size()])?;

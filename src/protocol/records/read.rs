@@ -33,7 +33,7 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
-/// Reads all records of one complete batch.
+/// Reads all records of one complete batch. Fails if the batch is malformed or cannot be decompressed.
 pub fn records(batch: &Bytes) -> Result<Vec<Record>, RecordError> {
     let records = Records::of(batch)?;
     let mut all = Vec::with_capacity(records.room());
@@ -53,7 +53,8 @@ pub struct Records {
 }
 
 impl Records {
-    /// Opens one complete batch and decompresses it if needed.
+    /// Opens one complete batch and decompresses it if needed. Fails if it is truncated, has an invalid
+    /// header or cannot be decompressed.
     pub fn of(batch: &Bytes) -> Result<Self, RecordError> {
         let (header, packed) = open(batch)?;
         let body = match header.compression()? {
@@ -126,8 +127,9 @@ pub struct RecordsSummary {
     pub min_timestamp: i64,
 }
 
-/// Validates the records of one complete batch from a producer, without storing them. The batch
-/// must contain as many records as its header declares, with the offset deltas 0, 1, 2 and so on.
+/// Validates the records of one complete batch from a producer, without storing them. The batch must contain
+/// as many records as its header declares, with the offset deltas 0, 1, 2 and so on. Also fails on a
+/// malformed record, too many headers or linked LZ4 blocks.
 pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
     let (header, packed) = open(batch)?;
     let body = match header.compression()? {
@@ -173,7 +175,8 @@ pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
     Ok(found)
 }
 
-/// The header of a complete batch, and its records, which may be compressed.
+/// The header of a complete batch, and its records, which may be compressed. Fails if the batch is truncated,
+/// or if its header or record count is invalid.
 pub fn open(batch: &[u8]) -> Result<(BatchHeader, &[u8]), RecordError> {
     let header = BatchHeader::parse(batch)?;
     let packed = batch
@@ -196,6 +199,7 @@ fn end(rest: &[u8]) -> Result<(), RecordError> {
     }
 }
 
+/// The absolute offset of a record. Fails if it is outside the batch or overflows.
 pub fn offset(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordError> {
     if !(0..=header.last_offset_delta).contains(&raw.offset_delta) {
         return Err(RecordError::Invalid(
@@ -208,6 +212,7 @@ pub fn offset(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordEr
         .ok_or(RecordError::Invalid("an offset with more than 64 bits"))
 }
 
+/// The timestamp of a record in ms; with LogAppendTime, that of the batch. Fails if it overflows.
 pub fn timestamp(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordError> {
     match header.timestamp_type() {
         TimestampType::LogAppendTime => Ok(header.max_timestamp),

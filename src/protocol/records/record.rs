@@ -17,7 +17,8 @@ pub struct RawRecord<'a> {
 }
 
 impl<'a> RawRecord<'a> {
-    /// Takes one record from the front of `bytes`. Its headers are not parsed yet.
+    /// Takes one record from the front of `bytes`. Its headers are not parsed yet. Fails if the record is
+    /// truncated or has an invalid length.
     pub fn take(bytes: &mut &'a [u8]) -> Result<Self, RecordError> {
         let length = take_i32(bytes)?;
         let mut record = take_slice(bytes, length)?.ok_or(NO_LENGTH)?;
@@ -64,7 +65,7 @@ impl<'a> RawHeaders<'a> {
         self.left
     }
 
-    /// Takes the next header. Fails if bytes follow the last one.
+    /// Takes the next header; `None` after the last one. Fails on a malformed header or trailing bytes.
     pub fn next(&mut self) -> Result<Option<RawHeader<'a>>, RecordError> {
         if self.left == 0 {
             return match self.bytes {
@@ -77,7 +78,7 @@ impl<'a> RawHeaders<'a> {
         Ok(Some((key, take_nullable(&mut self.bytes)?)))
     }
 
-    /// Reads all headers, only to validate them.
+    /// Reads all headers, only to validate them. Fails as [`Self::next`] does.
     pub fn check(mut self) -> Result<(), RecordError> {
         while self.next()?.is_some() {}
         Ok(())

@@ -7,6 +7,7 @@ use bytes::{BufMut, BytesMut};
 
 use super::RecordError;
 
+/// Reads a zigzag varint from the front of `bytes`. Fails if it is truncated or exceeds 32 bits.
 pub fn take_i32(bytes: &mut &[u8]) -> Result<i32, RecordError> {
     let before = bytes.len();
     let raw = u32::try_from(take_raw(bytes)?).ok();
@@ -16,6 +17,7 @@ pub fn take_i32(bytes: &mut &[u8]) -> Result<i32, RecordError> {
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
+/// Reads a zigzag varint from the front of `bytes`. Fails if it is truncated or too long.
 pub fn take_i64(bytes: &mut &[u8]) -> Result<i64, RecordError> {
     let raw = take_raw(bytes)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
@@ -63,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn golden_bytes() {
+    fn varints_match_the_golden_bytes() {
         for (value, bytes) in [
             (0, vec![0]),
             (-1, vec![1]),
@@ -83,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn too_long_or_unfinished_is_refused() {
+    fn overlong_and_truncated_varints_are_rejected() {
         assert!(take_i64(&mut &[0x80; 11][..]).is_err());
         assert!(take_i64(&mut &[0x80; 3][..]).is_err());
         assert!(take_i64(&mut &[255, 255, 255, 255, 255, 255, 255, 255, 255, 2][..]).is_err());
@@ -93,7 +95,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_put_is_taken(value: i64, small: i32) {
+        fn varint_encoding_round_trips(value: i64, small: i32) {
             let mut out = BytesMut::new();
             put(&mut out, value);
             prop_assert_eq!(out.len(), size(value));

@@ -121,7 +121,8 @@ impl PartitionQueue {
         self.next_sequence = self.next_sequence.wrapping_add(records as i32) & i32::MAX;
     }
 
-    /// The broker that should get the next batch now; `None` if there is nothing to send.
+    /// The broker that should get the next batch. `None` if there is nothing to send, the leader is unknown,
+    /// or the queue must wait for batches in flight or a producer id.
     pub fn next_broker(&self) -> Option<NodeId> {
         let Route::Known(leader) = self.route else {
             return None;
@@ -135,7 +136,7 @@ impl PartitionQueue {
         !self.ready.is_empty() || (!self.open.is_empty() && self.numbering != Numbering::Wanted)
     }
 
-    /// Takes the next batch; it is in flight from now on.
+    /// Takes the next batch; it is in flight from now on. `None` if no batch can be sent now.
     pub fn take(&mut self) -> Option<&SealedBatch> {
         self.next_broker()?;
         if self.ready.is_empty() {
@@ -149,7 +150,7 @@ impl PartitionQueue {
         self.in_flight.back()
     }
 
-    /// Takes the batch that starts with this record out of the batches in flight.
+    /// Removes the in-flight batch whose first record has the number `first`; `None` if there is none.
     pub fn remove_in_flight(&mut self, first: u64) -> Option<SealedBatch> {
         let at = self
             .in_flight
@@ -203,6 +204,7 @@ impl PartitionQueue {
         self.spent
     }
 
+    /// Whether the queue needs a new producer id. Discards an unusable one once no batch is in flight.
     pub fn wants_identity(&mut self) -> bool {
         if self.spent && self.in_flight.is_empty() {
             self.spent = false;
@@ -235,6 +237,7 @@ impl PartitionQueue {
         }
     }
 
+    /// Whether the leader is unknown, so that a metadata refresh is needed.
     pub fn wants_leader(&self) -> bool {
         matches!(self.route, Route::Unknown { .. })
     }

@@ -25,7 +25,7 @@ fn push(queue: &mut PartitionQueue) {
 }
 
 #[test]
-fn at_most_five_fly() {
+fn at_most_five_batches_are_in_flight() {
     let mut queue = queue();
     for _ in 0..MAX_FLYING {
         push(&mut queue);
@@ -38,7 +38,7 @@ fn at_most_five_fly() {
 }
 
 #[test]
-fn a_silent_leader_is_shunned_in_its_epoch_only() {
+fn a_timed_out_leader_is_accepted_again_in_a_new_epoch() {
     let mut queue = queue();
     let now = Instant::now();
     queue.lose_leader(LEADER.node, Some(now + std::time::Duration::from_secs(1)));
@@ -50,7 +50,7 @@ fn a_silent_leader_is_shunned_in_its_epoch_only() {
 }
 
 #[test]
-fn another_brokers_failure_is_not_the_leaders() {
+fn a_failure_of_another_broker_does_not_reset_the_leader() {
     let mut queue = queue();
     queue.lose_leader(NodeId(2), None);
     assert!(!queue.wants_leader());
@@ -88,7 +88,7 @@ impl Broker {
 proptest! {
     /// Whether requests or responses are lost, each record is stored once and in order.
     #[test]
-    fn losses_neither_lose_nor_double(fates in prop::collection::vec((0_u8..4, 1_usize..4), 1..200)) {
+    fn retries_neither_lose_nor_duplicate_records(fates in prop::collection::vec((0_u8..4, 1_usize..4), 1..200)) {
         let (mut queue, mut broker, mut pushed) = (queue(), Broker::default(), 0);
         let mut fates = fates.into_iter();
         let mut flights: VecDeque<(u64, bool)> = VecDeque::new();

@@ -56,6 +56,7 @@ pub struct AggregationRequest {
 }
 
 impl AggregationRequest {
+    /// Parses the `aggs` of a request. Fails if they are invalid or nested too deeply.
     pub fn new(requested: &Value) -> Result<Self, SearchError> {
         let mut requested = requested.clone();
         let mut columns = BTreeMap::new();
@@ -122,7 +123,7 @@ impl AggregationRequest {
         truncated.map_err(|error| failed(&error))
     }
 
-    /// Merges the results of one index split into `all`.
+    /// Merges the results of one index split into `all`. Fails if they exceed a limit or cannot be merged.
     pub fn join(
         &self,
         all: &mut Option<IntermediateAggregationResults>,
@@ -131,6 +132,7 @@ impl AggregationRequest {
         self.add(all, split.harvest().map_err(|error| failed(&error))?)
     }
 
+    /// Fails if tantivy cannot run the aggregations on the columns of this segment.
     pub fn collector(
         &self,
         segment: &SegmentReader,
@@ -140,7 +142,8 @@ impl AggregationRequest {
             .map_err(|error| failed(&error))
     }
 
-    /// Adds to `kinds` the type of each requested field that has numbers or dates in a segment.
+    /// Adds to `kinds` the type of each requested field that has numbers or dates in a segment. Fails if a
+    /// column cannot be read.
     pub fn note_kinds(
         &self,
         segment: &SegmentReader,
@@ -161,7 +164,8 @@ impl AggregationRequest {
     }
 }
 
-/// Merges intermediate results of the requested aggregations; `None` if `parts` is empty.
+/// Merges intermediate results of the requested aggregations; `None` if `parts` is empty. Fails if the
+/// request is invalid, a part cannot be decoded, or a memory or bucket limit is exceeded.
 pub fn joined(
     parts: Vec<SerializedAggregations>,
     requested: &Value,
@@ -187,7 +191,8 @@ fn merged(
     Ok(all)
 }
 
-/// Merges the results of all partitions into the final result.
+/// Merges the results of all partitions into the final result. Fails if the request is invalid, a part cannot
+/// be decoded, or a memory or bucket limit is exceeded.
 pub fn conclude(
     parts: Vec<SerializedAggregations>,
     requested: &Value,
@@ -204,6 +209,7 @@ fn limits() -> AggregationLimitsGuard {
     AggregationLimitsGuard::new(Some(MEMORY), Some(BUCKETS))
 }
 
+/// Converts a tantivy error to the matching search error.
 pub fn failed(error: &TantivyError) -> SearchError {
     use AggregationError::{BucketLimitExceeded, MemoryExceeded};
     match error {

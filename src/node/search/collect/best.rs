@@ -26,6 +26,7 @@ pub struct TopHits {
 }
 
 impl TopHits {
+    /// Collects the best `top` hits in the order of `keys`.
     pub fn new(top: usize, keys: SortKeyReader) -> Self {
         Self {
             top,
@@ -83,6 +84,7 @@ impl TopHits {
         self.is_sorted_out = self.kept.len() == self.top;
     }
 
+    /// The kept hits. Fails if a sort value cannot be read from its column.
     pub fn hits(mut self, sort: &[SortCriterion]) -> Result<Vec<Hit>, SearchError> {
         self.sort_out();
         let keys = &self.keys;

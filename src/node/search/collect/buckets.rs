@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_whole_as_far_as_there_is_room() {
+    fn term_lists_are_widened_up_to_the_memory_limit() {
         let asked = json!({ "t": { "terms": { "field": "x", "size": 10, "segment_size": 25 } } });
         assert_eq!(cut(&widened(&asked, SOFT_LIMIT)["t"]), MAX_TERMS as u64);
         let inner =
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_stays_what_it_is() {
+    fn widening_leaves_an_invalid_request_unchanged() {
         for wrong in [
             json!(1),
             json!({ "t": 1 }),

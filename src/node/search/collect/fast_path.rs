@@ -26,6 +26,7 @@ pub enum QueryFastPath {
 }
 
 impl QueryFastPath {
+    /// Classifies a query by the shortcut that can count or rank its hits.
     pub fn of(query: &dyn Compiled) -> Self {
         if let Some(query) = query.downcast_ref::<TermQuery>() {
             match query.term().field() {
@@ -46,7 +47,7 @@ impl QueryFastPath {
         }
     }
 
-    /// Number of hits, if it is known without visiting them.
+    /// Number of hits, if it is known without visiting them. Fails if the index cannot be read.
     pub fn count(
         self,
         weight: &dyn Weight,

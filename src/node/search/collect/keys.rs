@@ -37,7 +37,8 @@ struct ValueColumn {
 }
 
 impl SortKeyReader {
-    /// Reads the columns for a sort order. An empty order means descending score.
+    /// Reads the columns for a sort order. An empty order means descending score. Fails if a field is not
+    /// sortable or a column cannot be read.
     pub fn of(sort: &[SortCriterion], segment: &SegmentReader) -> Result<Self, SearchError> {
         let offsets = segment.fast_fields().i64("offset");
         let source = |by: &SortCriterion| Ok((SortKeySource::of(&by.key, segment)?, by.order));
@@ -56,10 +57,12 @@ impl SortKeyReader {
         keys.any(|(source, _)| matches!(source, SortKeySource::Score))
     }
 
+    /// Encodes a score as a sort value.
     pub fn score(score: Score) -> (ValueClass, u64) {
         (ValueClass::Number, f64::from(score).to_u64())
     }
 
+    /// Reverses [`Self::score`].
     pub fn scored((_, number): (ValueClass, u64)) -> Score {
         f64::from_u64(number) as Score
     }
@@ -90,6 +93,7 @@ impl SortKeyReader {
         ordering.unwrap_or(Ordering::Equal)
     }
 
+    /// Builds the hit for a document. Fails if a sort value cannot be read from its column.
     pub fn hit(
         &self,
         doc: DocId,

@@ -41,7 +41,8 @@ pub struct SearchScope<'a> {
     pub log_start: i64,
 }
 
-/// Runs a query. Fails if it does not finish before the deadline.
+/// Runs a query on the index splits of a partition. Fails if the query is invalid or exceeds a limit, a split
+/// cannot be read, or the deadline passes.
 pub fn search_splits(
     scope: &SearchScope<'_>,
     query: &SearchQuery,

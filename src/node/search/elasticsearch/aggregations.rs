@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_whole_ms_however_deep() {
+    fn dates_are_rendered_as_whole_milliseconds_at_any_depth() {
         let asked = json!({
             "first": { "min": { "field": "_timestamp" } },
             "least": { "min": { "field": "amount" } },
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_found_has_no_moment() {
+    fn a_date_metric_without_values_renders_no_date() {
         let asked = json!({
             "first": { "min": { "field": "_timestamp" } },
             "all": { "stats": { "field": "paid.at" } },
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_whole_and_keyed_buckets_in_the_order_of_their_keys() {
+    fn counts_are_integers_and_keyed_buckets_are_sorted_by_key() {
         let asked = json!({
             "kinds": { "cardinality": { "field": "amount" } },
             "values": { "value_count": { "field": "amount" } },

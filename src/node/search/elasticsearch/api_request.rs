@@ -96,6 +96,7 @@ impl ApiRequest {
         self.in_path("topic")
     }
 
+    /// The value of a path parameter; `None` if the route has none of this name.
     pub fn in_path(&self, name: &str) -> Option<&str> {
         let found = self.path.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
@@ -106,15 +107,17 @@ impl ApiRequest {
         self.uri.query().unwrap_or_default()
     }
 
-    /// The body as JSON; null if it is empty.
+    /// The body as JSON; null if it is empty. Fails if the JSON is invalid or nested too deeply.
     pub fn json(&self) -> Result<Value, ErrorResponse> {
         json(&self.body)
     }
 
+    /// A JSON response with status 200.
     pub fn reply(&self, value: &impl Serialize) -> Response {
         self.reply_with_status(StatusCode::OK, value)
     }
 
+    /// A JSON response with the status and body of the error.
     pub fn refuse(&self, error: &ErrorResponse) -> Response {
         self.reply_with_status(error.status, &error.body())
     }
@@ -131,6 +134,7 @@ impl ApiRequest {
         ([(header::CONTENT_TYPE, self.media.clone())], text).into_response()
     }
 
+    /// The JSON format that the `pretty` parameter selects.
     pub fn style(&self) -> JsonFormat {
         let mut params = form_urlencoded::parse(self.line().as_bytes());
         if params.any(|(key, value)| key == "pretty" && value != "false") {
@@ -149,6 +153,7 @@ pub enum JsonFormat {
 }
 
 impl JsonFormat {
+    /// Fails if `value` cannot be serialized as JSON.
     pub fn write<T: Serialize>(self, value: &T) -> serde_json::Result<String> {
         match self {
             Self::Compact => serde_json::to_string(value),
@@ -157,7 +162,7 @@ impl JsonFormat {
     }
 }
 
-/// Parses a body of one JSON value; null if it is empty.
+/// Parses a body of one JSON value; null if it is empty. Fails if the JSON is invalid or nested too deeply.
 pub fn json(body: &[u8]) -> Result<Value, ErrorResponse> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(Value::Null);
@@ -234,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_of_a_served_major_is_answered_in_kind() {
+    fn the_content_type_echoes_a_supported_compatible_with_version() {
         let asked = "application/vnd.elasticsearch+json; compatible-with=8";
         let answered = accepted(&media(header::ACCEPT, asked)).unwrap();
         assert_eq!(
@@ -251,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_json() {
+    fn a_request_body_must_be_json() {
         let types = [
             "application/json",
             "application/json; charset=utf-8",

@@ -24,7 +24,8 @@ const HIDDEN: &str = "splits, partitions.answered";
 /// Values by column. They are strings, as in Elasticsearch's response.
 type Row = BTreeMap<&'static str, String>;
 
-/// `GET /_cat/indices/{topics}`.
+/// `GET /_cat/indices/{topics}`. Fails on an invalid parameter or column, or a topic that is unknown or not
+/// searchable.
 pub async fn indices(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "v, h, s, local, master_timeout, health";
     let params = Params::read(request.line(), &[known, TOPICS])?;
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_even_columns() {
+    fn table_columns_are_aligned() {
         let columns = ["index", "docs.count"];
         let mut with_header = rows();
         with_header.insert(0, header(&columns));

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shape_is_elasticsearchs() {
+    fn the_error_body_has_the_elasticsearch_format() {
         let body = ErrorResponse::parsing("unknown query [wat]").body();
         assert_eq!(body["status"], 400);
         assert_eq!(body["error"]["type"], "parsing_exception");

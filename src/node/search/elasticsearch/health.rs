@@ -29,6 +29,7 @@ pub enum Health {
 }
 
 impl Health {
+    /// The status as Elasticsearch spells it, such as `green`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Green => "green",
@@ -78,7 +79,7 @@ pub fn of_topic(cluster: &Cluster, topic: &Arc<TopicImage>) -> Health {
     Count::of(cluster, std::iter::once(topic)).health()
 }
 
-/// `GET /_cluster/health`, with `wait_for_status` and `timeout`.
+/// `GET /_cluster/health`, with `wait_for_status` and `timeout`. Fails on an unknown or invalid parameter.
 pub async fn health(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "wait_for_status, timeout, level, local";
     let params = Params::read(request.line(), &[known, TOPICS])?;

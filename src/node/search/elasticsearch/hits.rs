@@ -66,6 +66,7 @@ impl Failures {
         failures.any(|failure| matches!(failure, ShardFailure::Refused(_, SearchError::TimedOut)))
     }
 
+    /// The `_shards` object of a response.
     pub fn shards(&self, shards: &[Shard]) -> Value {
         let failed = self.by_shard.len();
         let mut summary = json!({
@@ -116,6 +117,7 @@ pub struct HitBody {
     pub source: Option<Box<RawValue>>,
 }
 
+/// Builds the `hits` object of a response. `documents` is keyed by shard index and offset.
 pub fn hits(
     shards: &[Shard],
     page: Vec<ShardHit>,

@@ -14,7 +14,7 @@ use crate::node::metadata::TopicImage;
 use crate::node::search::results::add_field_types;
 use crate::node::search::{FieldType, FieldTypes};
 
-/// `GET /{topics}/_mapping`.
+/// `GET /{topics}/_mapping`. Fails on an invalid parameter, or a topic that is unknown or not searchable.
 pub async fn mapping(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = Params::read(request.line(), &[TOPICS])?;
     let topics = resolve(api, request.topics(), MissingTopicsPolicy::of(&params)?)?;
@@ -26,7 +26,7 @@ pub async fn mapping(api: &SearchApi, request: &ApiRequest) -> Reply {
     Ok(request.reply(&mappings))
 }
 
-/// `GET|HEAD /{topic}`.
+/// `GET|HEAD /{topic}`. Fails on an invalid parameter, or a topic that is unknown or not searchable.
 pub async fn topic(api: &SearchApi, request: &ApiRequest) -> Reply {
     Params::read(request.line(), &[TOPICS])?;
     let name = request.topics().unwrap_or_default();
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_nest() {
+    fn dotted_paths_become_nested_properties() {
         let mut mapping = json!({});
         for name in ["a", "b.c", "b.d.e"] {
             insert(&mut mapping, name, &kind_of(FieldType::Long));

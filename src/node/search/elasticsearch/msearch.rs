@@ -25,7 +25,8 @@ const OPTIONS: &str = "ignore_unavailable, allow_no_indices, expand_wildcards, p
                        request_cache, search_type, ccs_minimize_roundtrips, \
                        allow_partial_search_results";
 
-/// `GET|POST /{topics}/_msearch`.
+/// `GET|POST /{topics}/_msearch`. Fails on an invalid parameter or a malformed body. The error of a single
+/// search becomes part of the response.
 pub async fn msearch(api: &SearchApi, request: &ApiRequest) -> Reply {
     const KNOWN: &str = "max_concurrent_searches, max_concurrent_shard_requests, \
                          ccs_minimize_roundtrips, search_type, rest_total_hits_as_int";
@@ -122,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_come_two_by_two() {
+    fn lines_are_parsed_as_header_and_body_pairs() {
         let body = b"{\"index\":\"a\"}\n{\"size\":1}\n\n{}\n";
         let pairs = pairs(body).unwrap();
         assert_eq!(pairs.len(), 2);
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_search_is_refused() {
+    fn an_incomplete_header_and_body_pair_is_rejected() {
         for body in [&b""[..], b"\n", b"{}\n", b"{}\n{}\n{}\n", b"{\n{}\n"] {
             assert!(pairs(body).is_err(), "{body:?}");
         }

@@ -33,6 +33,7 @@ fn policy(nonce: &str) -> String {
     )
 }
 
+/// The HTML page of the web UI.
 pub async fn page() -> Response {
     let nonce = format!("{:032x}", rand::random::<u128>());
     let html = HTML

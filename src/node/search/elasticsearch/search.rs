@@ -29,7 +29,7 @@ const FETCH_TIME: Duration = Duration::from_secs(2);
 /// Maximum time that a finished search waits for a thread that writes the response as JSON.
 const WRITE_TIME: Duration = Duration::from_secs(10);
 
-/// `GET|POST /{topics}/_search`.
+/// `GET|POST /{topics}/_search`. Fails if the request is invalid, or as [`run`] does.
 pub async fn search(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = search_params(request.line())?;
     let search = search_request(&request.json()?, &params, now_ms())?;
@@ -69,8 +69,9 @@ struct SearchBody<'a> {
     status: Option<u16>,
 }
 
-/// Runs a search and returns the response as JSON. First waits for a permit, because the number of
-/// searches in memory is limited.
+/// Runs a search and returns the response as JSON. First waits for a permit, because the number of searches
+/// in memory is limited. Fails on an invalid topic or query, if no permit is free before `until`, or if too
+/// few partitions answer.
 pub async fn run(
     api: &SearchApi,
     target: SearchTarget<'_>,
@@ -211,7 +212,7 @@ fn lag(found: &ShardHits) -> Value {
     })
 }
 
-/// `GET|POST /{topics}/_count`.
+/// `GET|POST /{topics}/_count`. Fails on an invalid request or topic, or if no partition answers.
 pub async fn count(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = count_params(request.line())?;
     let query = count_request(&request.json()?, &params, now_ms())?;
@@ -233,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hits_are_sorted_by_a_field_that_a_record_has() {
+    fn sorting_by_a_field_unmapped_in_all_partitions_is_rejected() {
         let found = |unmapped: &[usize], indexed_to| {
             let hits = PartitionHits {
                 unmapped: unmapped.to_vec(),

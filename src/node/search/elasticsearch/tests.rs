@@ -62,7 +62,7 @@ fn post(body: impl Into<Body>) -> Request<Body> {
 }
 
 #[tokio::test]
-async fn a_body_is_taken_up_to_its_limit() {
+async fn a_body_is_accepted_up_to_the_size_limit() {
     assert_eq!(
         answer(post("{\"a\":1}")).await,
         (StatusCode::OK, json!({ "a": 1 }))
@@ -87,7 +87,7 @@ async fn deep_json_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_path_that_is_no_text_is_refused_in_shape() {
+async fn a_non_utf8_path_is_rejected_with_a_json_error() {
     for (uri, answered) in [
         ("/a%20b/_count", Some(json!("a b"))),
         ("/a/_doc/0-1", Some(json!(["a", "0-1"]))),
@@ -106,7 +106,7 @@ async fn a_path_that_is_no_text_is_refused_in_shape() {
 }
 
 #[tokio::test]
-async fn what_is_not_served_is_said() {
+async fn unsupported_methods_and_paths_return_json_errors() {
     let put = Request::put("/").header(header::HOST, "localhost");
     let (status, body) = answer(put.body(Body::empty()).expect("a request")).await;
     assert_eq!(status, StatusCode::METHOD_NOT_ALLOWED);
@@ -119,7 +119,7 @@ async fn what_is_not_served_is_said() {
 }
 
 #[tokio::test]
-async fn strangers_are_turned_away() {
+async fn a_non_local_host_or_origin_is_forbidden() {
     for (host, origin) in [
         ("evil.example", None),
         ("localhost", Some("http://evil.example")),
@@ -140,7 +140,7 @@ async fn strangers_are_turned_away() {
 }
 
 #[tokio::test]
-async fn a_form_of_a_foreign_page_is_no_query() {
+async fn a_form_encoded_body_is_rejected() {
     let mut request = post("{}");
     let form = "application/x-www-form-urlencoded".parse().expect("a type");
     request.headers_mut().insert(header::CONTENT_TYPE, form);
@@ -148,7 +148,7 @@ async fn a_form_of_a_foreign_page_is_no_query() {
 }
 
 #[tokio::test]
-async fn every_answer_names_the_product() {
+async fn every_response_has_the_elastic_product_header() {
     for uri in ["/", "/nope/nope/nope"] {
         let request = Request::get(uri).header(header::HOST, "localhost");
         let request = request.body(Body::empty()).expect("a request");

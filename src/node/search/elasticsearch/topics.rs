@@ -22,6 +22,8 @@ pub struct MissingTopicsPolicy {
 }
 
 impl MissingTopicsPolicy {
+    /// Reads `ignore_unavailable` and `allow_no_indices`. Fails if one is not a boolean, or on an unsupported
+    /// `expand_wildcards`.
     pub fn of(params: &Params) -> Result<Self, ErrorResponse> {
         match params.get("expand_wildcards") {
             None | Some("open" | "all" | "open,hidden") => {}
@@ -96,6 +98,7 @@ fn named(
     Ok(Arc::clone(topic))
 }
 
+/// Looks up a topic by its exact name. Fails if it does not exist or is not searchable.
 pub fn one(api: &SearchApi, name: &str) -> Result<Arc<TopicImage>, ErrorResponse> {
     let cluster = &api.search.cluster;
     named(cluster, &cluster.image(), name)

@@ -204,7 +204,8 @@ fn found(
 }
 
 impl NodeResponse {
-    /// Encodes the response. If it is too large, encodes an error instead.
+    /// Encodes the response. If it is too large, encodes an error instead. Fails if it needs a search thread
+    /// and none is free before `until`.
     pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, PeerError> {
         let mut responses = self.responses.iter().flatten();
         let is_small = responses.all(|response| match response {
@@ -282,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_survives_the_link() {
+    fn request_encoding_round_trips() {
         let sent = ask();
         let got: NodeRequest = decode(&encode(&sent)).unwrap();
         assert_eq!(got.groups, sent.groups);
@@ -295,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_survives_the_link() {
+    fn response_encoding_round_trips() {
         let hit = Hit {
             offset: 7,
             score: Some(1.5),
@@ -328,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_too_large_says_so() {
+    fn an_oversized_response_is_replaced_by_an_error() {
         let sort = vec![Some(Scalar::Text("x".repeat(1 << 20)))];
         let hit = |offset| Hit {
             offset,
@@ -351,7 +352,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_is_an_error(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn decoding_invalid_bytes_fails(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             // The result does not matter: decoding must not panic.
             drop(decode::<NodeRequest>(&bytes));
             drop(decode::<ShardResponses>(&bytes));

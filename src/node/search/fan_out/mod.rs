@@ -83,6 +83,8 @@ pub struct FetchedDocuments {
 
 /// Sends search requests to partitions on any node.
 impl Search {
+    /// Runs a query on the leader of each shard. A shard fails if its leader is unknown, unreachable or
+    /// returns an error.
     pub async fn find_in_shards(
         &self,
         shards: &[Shard],
@@ -97,7 +99,7 @@ impl Search {
         })
     }
 
-    /// The types of the fields in each shard.
+    /// The types of the fields in each shard. A shard fails as in [`Self::find_in_shards`].
     pub async fn mappings(&self, shards: &[Shard], until: Instant) -> ShardResults<FieldTypes> {
         let responses = self.request(shards, ShardRequest::FieldTypes, until).await;
         only(responses, |response| match response {
@@ -107,7 +109,8 @@ impl Search {
     }
 
     /// Returns the index statistics of each shard. `request` is [`ShardRequest::Stats`], or
-    /// [`ShardRequest::FreshStats`] to index the latest records first.
+    /// [`ShardRequest::FreshStats`] to index the latest records first. A shard fails as in
+    /// [`Self::find_in_shards`].
     pub async fn index_stats(
         &self,
         shards: &[Shard],
@@ -354,7 +357,8 @@ fn add_to_page(bytes: &mut usize, documents: &[Document]) -> Result<(), SearchEr
 }
 
 impl Search {
-    /// Handles a search request from a peer.
+    /// Handles a search request from a peer. Fails if the request cannot be decoded, or the response cannot
+    /// be encoded in time.
     pub async fn answer(self, payload: Bytes) -> Result<Bytes, PeerError> {
         let request: NodeRequest = link::decode(&payload)?;
         let response = request.run(&self).await;

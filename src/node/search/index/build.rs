@@ -54,7 +54,8 @@ pub enum IndexedParts {
     Metadata,
 }
 
-/// Builds an index split in an empty directory. A split that is full ends before the planned end.
+/// Builds an index split in an empty directory. A split that is full ends before the planned end. Fails if
+/// the log cannot be read or the index cannot be written.
 pub fn build(
     directory: impl Into<Box<dyn Directory>>,
     plan: SplitPlan,
@@ -150,6 +151,7 @@ impl Builder {
     }
 }
 
+/// Creates an index without documents. Fails if the directory cannot be written.
 pub fn empty(directory: impl Into<Box<dyn Directory>>) -> tantivy::Result<Index> {
     writer(directory, *TABLES.start())?.finalize()
 }

@@ -7,6 +7,7 @@ use tantivy::tokenizer::{Token, TokenStream, Tokenizer};
 /// `ignore_above`. tantivy's own length filter is not used, because it counts bytes.
 const LONGEST: usize = 256;
 
+/// Whether the text is short enough for a keyword column: at most `LONGEST` characters.
 pub fn fits_column(text: &str) -> bool {
     text.len() <= LONGEST || text.chars().nth(LONGEST).is_none()
 }
@@ -69,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_are_counted() {
+    fn the_keyword_length_limit_counts_characters_not_bytes() {
         for text in ["", "A b", &"ü".repeat(LONGEST), &"😀".repeat(LONGEST)] {
             assert_eq!(words(text), [text]);
         }

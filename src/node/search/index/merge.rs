@@ -14,11 +14,13 @@ use super::split_set::create_build_dir;
 use super::{IndexError, build};
 use crate::model::GroupId;
 
+/// Merges adjacent index splits into one in memory. Fails if tantivy cannot read or merge them.
 pub fn in_memory(run: &[Arc<Split>]) -> Result<Split, IndexError> {
     let index = merged(run, RamDirectory::create())?;
     Ok(Split::new_in_memory(index, content(run))?)
 }
 
+/// Merges adjacent index splits into one in `home`. Fails if a split cannot be read or written.
 pub fn to_disk(run: &[Arc<Split>], group: GroupId, home: &Path) -> Result<Split, IndexError> {
     let build_dir = create_build_dir(home, "join")?;
     drop(merged(run, SplitDirectory::open(&build_dir))?);

@@ -107,7 +107,7 @@ impl PartitionIndex {
         self.log.is(log)
     }
 
-    /// Shows in `status` that indexing fails, or ends that with `None`.
+    /// Records an indexing error for `status`; `None` clears it.
     pub fn set_failure(&self, error: Option<&IndexError>) {
         let mut retry = self.retry.lock().expect("no holder panics");
         retry.record_attempt("index the records", error.map(|error| (self.group, error)));
@@ -177,8 +177,9 @@ impl PartitionIndex {
         discard(&expired);
     }
 
-    /// Indexes the next missing records: on disk if there are many, otherwise in memory. If none are
-    /// missing, updates a split after compaction. Returns `false` if there was nothing to index.
+    /// Indexes the next missing records: on disk if there are many, otherwise in memory. If none are missing,
+    /// updates a split after compaction. Returns `false` if there was nothing to index. Fails if the log
+    /// cannot be read or the split cannot be built.
     pub fn advance(&self, guard: &mut IndexingGuard, below: i64) -> Result<bool, IndexError> {
         self.prepare(guard, below);
         let missing = self.split_set().missing(self.log.log_start()..below);
@@ -286,8 +287,8 @@ impl PartitionIndex {
         }
     }
 
-    /// Merges small index splits, or moves splits from memory to disk. Returns `false` if there is
-    /// nothing to do.
+    /// Merges small index splits, or moves splits from memory to disk. Returns `false` if there is nothing to
+    /// do. Fails if a split cannot be read or written.
     pub fn tidy(&self) -> Result<bool, IndexError> {
         let Some((run, storage)) = self.split_set().next_merge() else {
             return Ok(false);
@@ -295,8 +296,8 @@ impl PartitionIndex {
         self.merge(&run, storage)
     }
 
-    /// Moves index splits from memory to disk, to free memory. Returns `false` if no split is in
-    /// memory.
+    /// Moves index splits from memory to disk, to free memory. Returns `false` if no split is in memory.
+    /// Fails if a split cannot be read or written.
     pub fn move_to_disk(&self) -> Result<bool, IndexError> {
         let Some(run) = self.split_set().in_memory_run() else {
             return Ok(false);
@@ -324,6 +325,7 @@ impl PartitionIndex {
         young.map(|split| split.bytes()).sum()
     }
 
+    /// `below` is the offset after the last committed record.
     pub fn stats(&self, below: i64) -> IndexStats {
         let splits = self.splits();
         let sealed = splits.iter().filter(|split| split.is_sealed());

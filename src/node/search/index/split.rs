@@ -45,6 +45,7 @@ pub struct SplitMeta {
 }
 
 impl SplitMeta {
+    /// Describes an empty index split at offset `first`.
     pub fn starting_at(first: i64) -> Self {
         Self {
             first,
@@ -71,6 +72,7 @@ impl SplitMeta {
         }
     }
 
+    /// The offsets that the index split covers.
     pub fn range(&self) -> Range<i64> {
         self.first..self.end
     }
@@ -111,13 +113,15 @@ pub enum SplitError {
 }
 
 impl Split {
+    /// Fails if tantivy cannot open the index or measure its size.
     pub fn new_in_memory(index: Index, content: SplitMeta) -> tantivy::Result<Self> {
         let mut split = Self::over(index, content, None, 0)?;
         split.bytes = split.searcher.space_usage()?.total().get_bytes();
         Ok(split)
     }
 
-    /// Writes the manifest of the index split in `from`, and moves the split to `home`.
+    /// Writes the manifest of the index split in `from`, and moves the split to `home`. Fails on an I/O
+    /// error, or if the moved split cannot be opened.
     pub fn seal(
         (from, home): (&Path, &Path),
         group: GroupId,
@@ -142,7 +146,8 @@ impl Split {
         Self::open(&to, manifest)
     }
 
-    /// Opens an index split on disk and verifies the checksums of its files.
+    /// Opens an index split on disk and verifies the checksums of its files. Fails if a file is missing or
+    /// damaged, or if the manifest is of another group or format.
     pub fn open_sealed(home: &Path, group: GroupId) -> Result<Self, SplitError> {
         let manifest = read_manifest(home, group)?;
         let split = Self::open(home, manifest)?;
@@ -194,11 +199,12 @@ impl Split {
         &self.content
     }
 
-    /// Size in memory or on disk.
+    /// Size in bytes, in memory or on disk.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
+    /// Whether the index split is on disk.
     pub fn is_sealed(&self) -> bool {
         self.home.is_some()
     }
@@ -237,7 +243,7 @@ impl Split {
     }
 }
 
-/// Removes a directory with its content, if it exists.
+/// Removes a directory with its content, if it exists. Fails on any I/O error other than `NotFound`.
 pub fn remove(home: &Path) -> io::Result<()> {
     match fs::remove_dir_all(home) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

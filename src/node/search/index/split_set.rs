@@ -72,9 +72,9 @@ impl SplitSet {
         self.splits.retain(|split| split.is_sealed());
     }
 
-    /// The next index splits to merge: adjacent splits of similar size, or in-memory splits that
-    /// have to move to disk. A group of in-memory splits moves when it has enough records, or when
-    /// it cannot grow any more because a later split exists.
+    /// The next index splits to merge: adjacent splits of similar size, or in-memory splits that have to move
+    /// to disk. A group of in-memory splits moves when it has enough records, or when it cannot grow any more
+    /// because a later split exists. `None` if no merge is due.
     pub fn next_merge(&self) -> Option<(Vec<Arc<Split>>, SplitStorage)> {
         let end = self.splits.last()?.content().end;
         let is_due = |run: &&[Arc<Split>]| {
@@ -98,7 +98,7 @@ impl SplitSet {
         Some((run[..FACTOR].to_vec(), storage))
     }
 
-    /// The first group of adjacent index splits in memory.
+    /// The first group of adjacent index splits in memory. `None` if all are on disk.
     pub fn in_memory_run(&self) -> Option<Vec<Arc<Split>>> {
         self.runs(|a, b| a.is_sealed() == b.is_sealed())
             .find(|run| !run[0].is_sealed())
@@ -136,6 +136,8 @@ fn size(split: &Arc<Split>) -> Option<(bool, u32)> {
     (records < LARGE).then_some((split.is_sealed(), if split.is_sealed() { 0 } else { size }))
 }
 
+/// Creates an empty directory in `home` to build a split in. Fails if that, or removing a leftover one,
+/// causes an I/O error.
 pub fn create_build_dir(home: &Path, what: &str) -> io::Result<PathBuf> {
     let build_dir = home.join(format!("{SITE}-{what}"));
     split::remove(&build_dir)?;

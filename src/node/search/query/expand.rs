@@ -40,13 +40,13 @@ impl Patterns {
     }
 }
 
-/// Compiles a regular expression that must match a whole word.
+/// Compiles a regular expression that must match a whole word. Fails if it is invalid or too large.
 pub fn pattern(pattern: &str) -> Result<Regex> {
     check_length(pattern)?;
     compile(pattern)
 }
 
-/// Compiles a pattern with `*` and `?`.
+/// Compiles a pattern with `*` and `?`. Fails if it is too large.
 pub fn wildcard(pattern: &str) -> Result<Regex> {
     check_length(pattern)?;
     compile(&wildcards(pattern).1)
@@ -116,6 +116,7 @@ fn wildcards(pattern: &str) -> (String, String) {
 }
 
 impl SplitCompiler<'_> {
+    /// Compiles a prefix query. Fails on a numeric or date field, an exceeded limit or an unreadable index.
     pub fn prefix(&mut self, field: &IndexedField, prefix: &str) -> Result<Box<dyn Compiled>> {
         let wanted = WordPattern {
             prefix: prefix.to_owned(),
@@ -124,6 +125,7 @@ impl SplitCompiler<'_> {
         self.expand(field, &wanted)
     }
 
+    /// Compiles a wildcard query. Fails if the pattern is too large, or as [`Self::prefix`] does.
     pub fn wildcard(&mut self, field: &IndexedField, pattern: &str) -> Result<Box<dyn Compiled>> {
         check_length(pattern)?;
         let (prefix, expression) = wildcards(pattern);
@@ -131,6 +133,7 @@ impl SplitCompiler<'_> {
         self.expand(field, &WordPattern { prefix, pattern })
     }
 
+    /// Compiles a regexp query. Fails if the pattern is invalid or too large, or as [`Self::prefix`] does.
     pub fn regexp(&mut self, field: &IndexedField, pattern: &str) -> Result<Box<dyn Compiled>> {
         check_length(pattern)?;
         let wanted = WordPattern {
@@ -278,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wildcards_become_an_expression_with_its_fixed_beginning() {
+    fn a_wildcard_pattern_becomes_a_regex_and_a_literal_prefix() {
         let split = |pattern| {
             let (prefix, expression) = wildcards(pattern);
             (prefix, expression)
@@ -291,14 +294,14 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_prefix_is_after_all_that_begin_with_it() {
+    fn the_upper_bound_of_a_prefix_sorts_after_all_its_matches() {
         assert_eq!(after(b"ab"), Some(b"ac".to_vec()));
         assert_eq!(after(b"a\xff"), Some(b"b".to_vec()));
         assert_eq!(after(b"\xff\xff"), None);
     }
 
     #[test]
-    fn an_expression_matches_as_a_whole() {
+    fn a_regex_must_match_the_whole_word() {
         let both = compile("a|bc").unwrap();
         assert!(both.is_match("a") && both.is_match("bc") && !both.is_match("ac"));
     }

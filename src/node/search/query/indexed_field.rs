@@ -91,6 +91,7 @@ impl FieldPath {
         }
     }
 
+    /// The field in tantivy's schema.
     pub fn indexed(&self) -> Indexed {
         self.field
     }
@@ -109,6 +110,7 @@ impl FieldPath {
         }
     }
 
+    /// The index term for a word in this field.
     pub fn word(&self, word: &str) -> Term {
         match &self.path {
             Some(_) => {
@@ -127,8 +129,8 @@ impl FieldPath {
         }
     }
 
-    /// The path without escapes, as in the index field `long`, which has the paths of texts that
-    /// are too long for a column.
+    /// The unescaped path, as stored in the index field `long`, which lists texts that are too long for a
+    /// column. `None` if the field has no path.
     pub fn long(&self) -> Option<String> {
         self.path.as_ref().map(|path| path.replace("\\\\", "\\"))
     }

@@ -17,6 +17,7 @@ use crate::node::search::index::schema::{FIELDS, word_analyzer};
 use crate::node::search::request::{Field, Operator, Query, Scalar};
 use crate::node::search::results::SearchError;
 
+/// Splits text into words as the indexer does, each with its position.
 pub fn words_of(text: &str) -> Vec<(usize, String)> {
     let mut analyzer = word_analyzer();
     let mut stream = analyzer.token_stream(text);
@@ -30,6 +31,8 @@ fn term(term: Term) -> Box<dyn Compiled> {
 }
 
 impl SplitCompiler<'_> {
+    /// Compiles a query of one field; panics on any other query. Fails if the query does not fit the field or
+    /// exceeds a limit, or if the index cannot be read.
     pub fn leaf(&mut self, query: &Query) -> Result<Box<dyn Compiled>> {
         match query {
             Query::Match { field, text, words } => {
@@ -151,6 +154,7 @@ impl SplitCompiler<'_> {
         Ok(self.docs(docs))
     }
 
+    /// A query that matches exactly these documents.
     pub fn docs(&self, docs: impl IntoIterator<Item = DocId>) -> Box<dyn Compiled> {
         let mut set = BitSet::with_max_value(self.segment.max_doc());
         for doc in docs {
@@ -223,7 +227,8 @@ impl SplitCompiler<'_> {
     }
 }
 
-/// The first document whose offset is past a limit.
+/// The first document whose offset is past a limit. Returns `max_doc` if there is none. Fails if the offset
+/// column cannot be read.
 pub fn first_past(segment: &SegmentReader, is_past: impl Fn(i64) -> bool) -> Result<DocId> {
     let offsets = segment.fast_fields().i64("offset");
     let offsets = offsets.map_err(|error| failed(&error))?.values;

@@ -55,6 +55,8 @@ impl Compiler {
         }
     }
 
+    /// Builds the tantivy query for one segment. Fails if the query is invalid or exceeds a limit, or if the
+    /// index cannot be read.
     pub fn compile(&mut self, query: &Query, segment: &SegmentReader) -> Result<Box<dyn Compiled>> {
         let mut compiler = SplitCompiler {
             shared: self,
@@ -65,6 +67,7 @@ impl Compiler {
     }
 }
 
+/// Converts a tantivy error to the matching search error.
 pub fn failed(error: &TantivyError) -> SearchError {
     match error {
         TantivyError::InvalidArgument(what) => SearchError::Invalid(what.clone()),

@@ -105,7 +105,8 @@ pub fn text(value: &Scalar) -> String {
     }
 }
 
-/// Reads a value as an integer, for the offset, the partition and the timestamps of a record.
+/// Reads a value as an integer, for the offset, the partition and the timestamps of a record. Fails on a
+/// fraction, a boolean, or text that is neither an integer nor a date.
 pub fn whole(value: &Scalar) -> Result<i64> {
     let invalid = || SearchError::Invalid(format!("{:?} is not a whole number", text(value)));
     match value {
@@ -119,7 +120,7 @@ pub fn whole(value: &Scalar) -> Result<i64> {
     }
 }
 
-/// Reads one end of a range of integers, as [`whole`] does.
+/// Reads one end of a range of integers. Fails as [`whole`] does.
 pub fn edge(edge: &Bound<Scalar>) -> Result<Bound<i64>> {
     Ok(match edge {
         Bound::Unbounded => Bound::Unbounded,
@@ -143,8 +144,9 @@ pub fn time_range(field: Field, lower: Bound<i64>, upper: Bound<i64>) -> Box<dyn
     column_range(lower.map(term), upper.map(term))
 }
 
-/// Queries for the records with a value in a range: one query for each type that both ends can
-/// have. Text that looks like a number or a date is also used as a number or a date.
+/// Queries for the records with a value in a range: one query for each type that both ends can have. Text
+/// that looks like a number or a date is also used as a number or a date. Fails if the ends have no ordered
+/// type in common.
 pub fn ranges(
     place: &FieldPath,
     lower: &Bound<Scalar>,

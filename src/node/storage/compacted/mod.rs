@@ -213,6 +213,8 @@ impl GroupLog {
         found
     }
 
+    /// Applies a change of the compacted segments and queues it for writing. Fails if the change is invalid
+    /// or the storage has stopped.
     pub fn change_compacted(
         &self,
         mut visible: MutexGuard<'_, VisibleLog>,
@@ -229,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_survives_its_bytes() {
+    fn compaction_plan_encoding_round_trips() {
         let plan = CompactionPlan {
             upto: 9,
             tombstones_upto: 3,
@@ -255,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_replaces_segments_as_it_covers_them() {
+    fn a_compacted_segment_replaces_the_segments_that_it_covers() {
         let mut view = LogView::default();
         for (number, base, end) in [(1, 0, 10), (2, 10, 20), (3, 20, 30)] {
             assert_eq!(view.compact(segment(number, base, end)), []);
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_segment_stays_while_its_entries_do() {
+    fn the_last_compacted_segment_is_kept_until_its_entries_are_purged() {
         let mut view = LogView::default();
         view.compact(segment(1, 0, 10));
         view.compact(segment(2, 10, 20));

@@ -12,7 +12,8 @@ use crate::node::storage::view::Segment;
 use crate::protocol::records::BatchHeader;
 
 impl Reader<'_> {
-    /// Adds compacted batches to a read. Returns the offset from which Raft's log has the rest.
+    /// Adds compacted batches to a read. Returns the offset from which Raft's log has the rest. Fails if a
+    /// segment is damaged or cannot be read.
     pub fn compacted_batches(&self, from: i64, selected: &mut BatchCollector) -> io::Result<i64> {
         let (segments, end) = self.compacted(from..i64::MAX);
         let mut next = from;
@@ -34,9 +35,9 @@ impl Reader<'_> {
         Ok(next)
     }
 
-    /// Passes the headers of compacted batches in `offsets` to `is_last`, in order, until it returns
-    /// true. Skips blocks if `wanted` returns false for their largest timestamp. Returns the later
-    /// part of `offsets`, which is in Raft's log.
+    /// Passes the headers of compacted batches in `offsets` to `is_last`, in order, until it returns true.
+    /// Skips blocks if `wanted` returns false for their largest timestamp. Returns the later part of
+    /// `offsets`, which is in Raft's log. Fails if a segment is damaged or cannot be read.
     pub fn scan_compacted(
         &self,
         offsets: &Range<i64>,

@@ -54,7 +54,8 @@ pub struct CopiedFile {
 }
 
 impl CopiedFile {
-    /// Writes a piece, and syncs the file after the last one.
+    /// Writes a piece, and syncs the file after the last one. Fails if the disk is out of space, or if the
+    /// write or the sync fails.
     pub fn write(&self, piece: &[u8], position: u64) -> io::Result<()> {
         let (capacity, length) = (self.file.capacity(), piece.len() as u64);
         if length > capacity.above_reserve() {
@@ -84,7 +85,8 @@ impl GroupLog {
         copied_at.is_some_and(|at| at.elapsed() < COPY_PAUSE)
     }
 
-    /// Reads a piece of a compacted segment's file. Blocks.
+    /// Reads a piece of a compacted segment's file. Blocks. Fails if the log has no such file, or if
+    /// `position` is not before its end.
     pub fn read_compacted(&self, name: &str, position: u64) -> io::Result<Bytes> {
         let mut visible = self.inner.lock();
         visible.copied_at = Some(Instant::now());
@@ -107,7 +109,8 @@ impl GroupLog {
 
     /// Creates the files for a copy of another replica's segments. Blocks.
     ///
-    /// Returns the segments with their new names, and the files.
+    /// Returns the segments with their new names, and the files. Fails if the disk is out of space, a
+    /// segment's range is invalid, or a file cannot be created.
     pub fn create_copy(
         &self,
         of: CompactedSegments,
@@ -138,7 +141,8 @@ impl GroupLog {
         Ok((copy, copied))
     }
 
-    /// Checks a complete copy, and keeps it for the next [`GroupLog::reset`]. Blocks.
+    /// Checks a complete copy, and keeps it for the next [`GroupLog::reset`]. Blocks. Fails if a segment is
+    /// damaged or the log was removed.
     pub fn stage_copy(&self, copy: CompactedSegments) -> io::Result<()> {
         for segment in &copy.segments {
             check_segment(&self.shared().file_cache, self.inner.id, segment)?;
@@ -148,7 +152,7 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Deletes a copy that did not become part of the log. Blocks.
+    /// Deletes a copy that did not become part of the log. Blocks. Fails if a file cannot be deleted.
     pub fn discard_unused(&self, copy: &CompactedSegments) -> io::Result<()> {
         let mut visible = self.inner.lock();
         visible.staged = None;

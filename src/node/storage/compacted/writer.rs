@@ -59,8 +59,9 @@ impl<'a> CompactedWriter<'a> {
         }
     }
 
-    /// Adds batches whose largest timestamp is `max_timestamp`. All offsets before `upto` are covered
-    /// then, whether they still have a record or not.
+    /// Adds batches whose largest timestamp is `max_timestamp`. All offsets before `upto` are covered then,
+    /// whether they still have a record or not. Fails if a segment cannot be written, or if the log was reset
+    /// or removed in the meantime.
     pub fn add(&mut self, batches: &[u8], max_timestamp: i64, upto: i64) -> io::Result<()> {
         if upto - self.written_upto > MAX_OFFSETS {
             self.write_gap(upto)?;
@@ -81,7 +82,8 @@ impl<'a> CompactedWriter<'a> {
     }
 
     /// Writes the rest. The segments cover all offsets before `upto`, and have no tombstones before
-    /// `tombstones_upto`.
+    /// `tombstones_upto`. Fails if a segment cannot be written, or if the log was reset or removed in the
+    /// meantime.
     pub fn finish(mut self, upto: i64, tombstones_upto: i64) -> io::Result<()> {
         if upto > self.written_upto {
             self.write_block(upto)?;

@@ -38,6 +38,7 @@ pub struct Capacity {
 }
 
 impl Capacity {
+    /// Measures the space for the storage in `root`. Fails if its quota file is unreadable or invalid.
     pub fn of(root: &Path) -> io::Result<Self> {
         let capacity = Self {
             root: root.to_owned(),
@@ -78,7 +79,7 @@ impl Capacity {
         u64::try_from(self.left() - RESERVE).unwrap_or(0)
     }
 
-    /// The size of the file system in bytes.
+    /// The size of the file system in bytes. Fails if the file system does not report its size.
     pub fn total(&self) -> io::Result<i64> {
         Ok(disk_space(&self.root)?.total as i64)
     }
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quota_is_followed_while_it_changes() {
+    fn quota_changes_take_effect_at_runtime() {
         let dir = tempfile::tempdir().unwrap();
         let quota = |bytes: i64| fs::write(dir.path().join(QUOTA), format!("{bytes}\n")).unwrap();
         let capacity = Capacity::of(dir.path()).unwrap();
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_that_is_no_number_is_named() {
+    fn a_non_numeric_quota_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(QUOTA), "10 MB").unwrap();
         let error = Capacity::of(dir.path()).err().unwrap();

@@ -29,8 +29,8 @@ pub struct DirectFile {
 }
 
 impl DirectFile {
-    /// Continues `file`, whose content ends at `end`. `None` if the file system does not support
-    /// direct I/O.
+    /// Continues `file`, whose content ends at `end`. `None` if the file system does not support direct I/O.
+    /// Fails if the last partial block cannot be read.
     pub fn over(file: &DiskFile, end: u64) -> io::Result<Option<Self>> {
         let Some(direct) = open_direct(&file.disk.full(&file.path)) else {
             return Ok(None);
@@ -49,7 +49,7 @@ impl DirectFile {
 
     /// Appends all slices in order. They are durable on return.
     ///
-    /// After an error the caller must stop, see [`DiskFile::sync`].
+    /// Fails on an I/O error or an injected fault. The caller must then stop, see [`DiskFile::sync`].
     pub fn append(&mut self, slices: &[IoSlice<'_>]) -> io::Result<()> {
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
         // A power loss can destroy the whole first sector of the append, not only the new bytes.
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_of_every_size_follow_each_other() {
+    fn direct_appends_of_any_size_are_contiguous() {
         append_all(
             &[
                 1,

@@ -51,15 +51,18 @@ mod disabled {
             clippy::unnecessary_wraps,
             reason = "the planted twin"
         )]
+        /// Never fails: normal builds inject no faults.
         pub fn before(&self, _: DiskOperation, _: &str) -> io::Result<()> {
             Ok(())
         }
 
+        /// Always false: normal builds skip no syncs.
         #[expect(clippy::unused_self, reason = "the planted twin")]
         pub fn forgets(&self, _: &str) -> bool {
             false
         }
 
+        /// Always false: normal builds skip no syncs.
         #[expect(clippy::unused_self, reason = "the planted twin")]
         pub fn forgets_directories(&self) -> bool {
             false
@@ -234,7 +237,7 @@ mod planted {
         use super::*;
 
         #[test]
-        fn a_plan_is_read_line_by_line() {
+        fn a_fault_plan_is_parsed_line_by_line() {
             let plan = FaultPlan::parse(
                 "forget wal\nnonsense\ndie-at 7\nfail sync 3 ENOSPC\ndelay write 5",
             );

@@ -48,6 +48,8 @@ pub struct FileSyncState {
     pub synced_len: u64,
 }
 
+/// Tracks unsynced data for simulated power losses. Methods fail if the ledger file or an undo link cannot be
+/// read or written.
 pub struct Ledger {
     root: PathBuf,
     inner: Mutex<LedgerState>,
@@ -90,6 +92,7 @@ impl Ledger {
         inner.put(FileSyncState::new(path, NameState::Synced, length))
     }
 
+    /// Records a new file, whose name is not durable yet.
     pub fn created(&self, path: &str) -> io::Result<()> {
         self.inner()
             .put(FileSyncState::new(path, NameState::Created, 0))
@@ -112,6 +115,7 @@ impl Ledger {
         })
     }
 
+    /// Records that the file is durable with this length.
     pub fn synced(&self, path: &str, length: u64) -> io::Result<()> {
         self.inner().change(path, |slot| {
             slot.dirty = 0..0;
@@ -166,6 +170,7 @@ impl Ledger {
         Ok(())
     }
 
+    /// Records that all creations, renames and removals in the directory are durable.
     pub fn directory_synced(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let children: Vec<String> = (inner.slots.iter().flatten())
@@ -328,7 +333,7 @@ impl FileSyncState {
     }
 }
 
-/// Decodes all slots, including free ones.
+/// Decodes all slots; a free slot is `None`.
 pub fn read_slots(bytes: &[u8]) -> Vec<Option<FileSyncState>> {
     bytes.chunks(SLOT).map(FileSyncState::from_bytes).collect()
 }
@@ -338,7 +343,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_survives_its_bytes() {
+    fn ledger_slot_encoding_round_trips() {
         let slot = FileSyncState {
             path: "wal/wal-0000000000000002.log".to_owned(),
             name: NameState::RenamedFrom("wal/wal-0000000000000001.log".to_owned()),

@@ -38,6 +38,8 @@ pub use power_loss::simulate_power_loss;
 pub use power_loss::simulate_requested_power_loss;
 
 /// A storage directory.
+///
+/// Methods fail on an error of the file system or an injected fault.
 pub struct Disk {
     root: PathBuf,
     pub capacity: Capacity,
@@ -46,6 +48,8 @@ pub struct Disk {
 }
 
 /// An open file. Reads and writes take a position.
+///
+/// Methods fail on an error of the file system or an injected fault.
 pub struct DiskFile {
     disk: Arc<Disk>,
     path: String,
@@ -53,7 +57,7 @@ pub struct DiskFile {
 }
 
 impl Disk {
-    /// `root` must exist.
+    /// `root` must exist. Fails if the quota is invalid or the ledger cannot be read.
     pub fn open(root: &Path, faults: Faults) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),

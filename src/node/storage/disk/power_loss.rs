@@ -46,8 +46,8 @@ pub fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
 
 /// Removes what a power loss may remove from the storage in `root`.
 ///
-/// Does nothing without a ledger. Afterwards the ledger is empty, because all remaining data counts
-/// as synced.
+/// Does nothing without a ledger. Afterwards the ledger is empty, because all remaining data counts as
+/// synced. Fails if the ledger or a file in it cannot be read or changed.
 pub fn simulate_power_loss(root: &Path, seed: u64) -> io::Result<()> {
     let ledger = root.join(ledger::NAME);
     if !ledger.exists() {

@@ -193,7 +193,8 @@ impl WalRecordHeader {
         })
     }
 
-    /// Reads the batch number without verifying the checksum, for a fast search for headers.
+    /// Reads the batch number without verifying the checksum, for a fast search for headers. `None` if
+    /// `bytes` is shorter than a header.
     pub fn batch_seq(bytes: &[u8]) -> Option<u64> {
         bytes
             .get(..HEADER)
@@ -217,6 +218,7 @@ impl WalRecordHeader {
     }
 }
 
+/// Rounds a length up to the alignment of records.
 pub fn padded(length: usize) -> usize {
     length.next_multiple_of(ALIGN)
 }
@@ -438,6 +440,7 @@ impl EntryKind {
         }
     }
 
+    /// Reverses [`Self::to_byte`]; `None` for an unknown byte.
     pub fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             0 => Some(Self::Blank),

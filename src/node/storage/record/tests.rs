@@ -52,7 +52,7 @@ fn changes() -> Vec<LogChange> {
 }
 
 #[test]
-fn every_change_survives_its_record() {
+fn every_log_change_round_trips_through_a_wal_record() {
     for change in changes() {
         let record = WalRecord {
             group: GroupId::METADATA,
@@ -70,7 +70,7 @@ fn every_change_survives_its_record() {
 }
 
 #[test]
-fn a_head_belongs_to_its_file_and_to_its_last_bit() {
+fn a_header_of_another_file_or_with_a_flipped_bit_is_rejected() {
     let mut bytes = Vec::new();
     WalRecordHeader {
         kind: BATCH,

@@ -20,6 +20,8 @@ use crate::node::storage::{DamagedLog, GroupId, KeptRecords, StoredMembers, Vote
 use crate::protocol::records::{BatchBuilder, emptied, patch};
 
 impl Recovery {
+    /// Repairs logs with damaged compacted segments: undoes the compaction if possible, drops the damaged
+    /// blocks on a sole voter, and otherwise resets the log.
     pub fn repair_compacted(
         &mut self,
         snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,

@@ -96,6 +96,7 @@ impl Recovery {
         }
     }
 
+    /// Keeps the valid entries of a damaged log, and reports that it may have lost the later ones.
     pub fn keep_valid_part(&mut self, id: GroupId, failed: FailedLog) -> io::Result<()> {
         let FailedLog {
             what,

@@ -65,6 +65,7 @@ struct FailedLog {
     group_seq: u64,
 }
 
+/// Methods fail on an I/O error of the disk. Damaged data is repaired or reported in `damage`.
 struct Recovery {
     disk: Arc<Disk>,
     file_cache: Arc<SegmentFileCache>,
@@ -92,6 +93,8 @@ enum ReplayStart {
     Lost(String),
 }
 
+/// Replays the write-ahead log from the last checkpoint and verifies all logs. Fails on an I/O error; damaged
+/// logs are reported in the result.
 pub fn recover(
     disk: &Arc<Disk>,
     file_cache: &Arc<SegmentFileCache>,

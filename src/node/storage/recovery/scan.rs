@@ -39,6 +39,8 @@ pub struct TrailingRecord {
     pub payload: Option<Bytes>,
 }
 
+/// Methods fail if the files of the write-ahead log cannot be listed or read. Damaged records are not an
+/// error.
 pub struct WalReader {
     disk: Arc<Disk>,
     /// The numbers of the write-ahead log files, in ascending order.
@@ -64,7 +66,8 @@ impl WalReader {
             && wal_position.position <= self.length(wal_position.file)?)
     }
 
-    /// Reads the next complete batch: at `wal_position`, or at the start of the next file.
+    /// Reads the next complete batch: at `wal_position`, or at the start of the next file. `None` if neither
+    /// has one.
     pub fn next(&mut self, wal_position: WalPosition) -> io::Result<Option<WalBatch>> {
         if let Some(batch) = self.batch_at(wal_position)? {
             return Ok(Some(batch));

@@ -61,7 +61,8 @@ pub fn verify_all(
     Ok(damaged.into_iter().collect())
 }
 
-/// Returns the first of a log's `segments` that is damaged, and what is wrong with it.
+/// Returns the first of a log's `segments` that is damaged, and what is wrong with it. `None` if all are
+/// valid. An error means that the disk failed.
 pub fn first_damage<'a>(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -79,7 +80,7 @@ pub fn first_damage<'a>(
     Ok(None)
 }
 
-/// Checks a segment that does not belong to a log yet.
+/// Checks a segment that does not belong to a log yet. Fails if it is damaged or cannot be read.
 pub fn check_segment(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -90,9 +91,9 @@ pub fn check_segment(
     check.run(ROWS_AT_ONCE).1
 }
 
-/// Truncates a log before its first damaged entry. Returns the damaged segment and all later ones.
-/// If the damaged segment begins with valid entries, it stays in the log, so the caller must not
-/// delete its files.
+/// Truncates a log before its first damaged entry. Returns the damaged segment and all later ones. If the
+/// damaged segment begins with valid entries, it stays in the log, so the caller must not delete its files.
+/// An I/O error means that the disk failed.
 pub fn truncate_damaged(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -246,7 +247,7 @@ pub struct SyncEvidence {
     pub number: u64,
 }
 
-/// Reads the last row of each index file of a group.
+/// Reads the last row of each index file of a group. An I/O error means that the disk failed.
 pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
     let directory = directory(id);
     let mut evidence = SyncEvidence::default();
@@ -265,7 +266,7 @@ pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<Syn
     Ok(evidence)
 }
 
-/// Parses the number in the name of a segment's file.
+/// Parses the number in the name of a segment's file. `None` for the name of any other file.
 pub fn segment_number(name: &str) -> Option<u64> {
     let name = name.strip_suffix(".copy").unwrap_or(name);
     let stem = name

@@ -78,7 +78,7 @@ fn expected(compacted_upto: i64, end: i64) -> Vec<i64> {
 }
 
 #[test]
-fn clients_read_on_where_compaction_ends() {
+fn reads_continue_from_compacted_into_uncompacted_segments() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -107,7 +107,7 @@ fn clients_read_on_where_compaction_ends() {
 }
 
 #[test]
-fn a_gap_may_be_wider_than_an_index_row() {
+fn an_offset_gap_may_exceed_the_range_of_one_index_row() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -175,7 +175,7 @@ fn damage_compacted(dir: &Path, file: fn(&Segment) -> String) {
 }
 
 #[test]
-fn the_only_copy_loses_only_the_damaged_block() {
+fn a_sole_replica_loses_only_the_damaged_block() {
     for file in [Segment::data_file, Segment::row_file] {
         let dir = tempfile::tempdir().unwrap();
         damage_compacted(dir.path(), file);
@@ -212,7 +212,7 @@ fn the_only_copy_loses_only_the_damaged_block() {
 }
 
 #[test]
-fn a_log_with_other_replicas_starts_again_if_a_compacted_segment_is_damaged() {
+fn a_replicated_log_is_reset_if_a_compacted_segment_is_damaged() {
     let dir = tempfile::tempdir().unwrap();
     damage_compacted(dir.path(), Segment::data_file);
     let (storage, damage) = Storage::open(dir.path(), OPTIONS).unwrap();
@@ -223,7 +223,7 @@ fn a_log_with_other_replicas_starts_again_if_a_compacted_segment_is_damaged() {
 }
 
 #[test]
-fn nothing_is_lost_while_the_log_has_the_damaged_records_twice() {
+fn damage_is_repaired_while_both_compacted_and_original_segments_exist() {
     for (is_compacted, wanted) in [(true, expected(0, 200)), (false, expected(156, 200))] {
         let dir = tempfile::tempdir().unwrap();
         let storage = open(dir.path());
@@ -258,7 +258,7 @@ fn nothing_is_lost_while_the_log_has_the_damaged_records_twice() {
 }
 
 #[test]
-fn a_compacted_log_without_its_directory_starts_again() {
+fn a_compacted_log_without_its_directory_is_reset() {
     let dir = tempfile::tempdir().unwrap();
     damage_compacted(dir.path(), Segment::data_file);
     fs::remove_dir_all(dir.path().join(group::directory(group_id(0)))).unwrap();
@@ -345,7 +345,7 @@ fn lose_power(seed: u64) -> Result<(), String> {
 }
 
 #[test]
-fn a_loss_of_power_loses_no_record_that_compaction_keeps() {
+fn a_power_loss_loses_no_record_that_compaction_keeps() {
     for seed in 0..100 {
         assert_eq!(lose_power(seed), Ok(()), "seed {seed}");
     }

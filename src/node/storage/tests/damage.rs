@@ -130,7 +130,7 @@ fn position_of(path: &Path, payload: &[u8]) -> usize {
 }
 
 #[test]
-fn one_bit_in_a_segment_sets_its_group_aside() {
+fn a_flipped_bit_in_a_segment_marks_its_log_as_damaged() {
     for ended in [Ended::Closed, Ended::Killed] {
         for end in [".log", ".idx"] {
             let old = old(ended, 100);
@@ -144,7 +144,7 @@ fn one_bit_in_a_segment_sets_its_group_aside() {
 }
 
 #[test]
-fn a_segment_that_was_cut_or_lost_sets_its_group_aside() {
+fn a_truncated_or_missing_segment_marks_its_log_as_damaged() {
     for end in [".log", ".idx"] {
         let cut = old(Ended::Closed, 100);
         let path = cut.files(2, end).pop().unwrap();
@@ -163,7 +163,7 @@ fn a_segment_that_was_cut_or_lost_sets_its_group_aside() {
 }
 
 #[test]
-fn a_damaged_log_keeps_its_vote_and_is_complete_where_it_once_ended() {
+fn a_damaged_log_keeps_its_vote_and_is_repaired_on_reaching_its_old_end() {
     let old = old(Ended::Killed, 100);
     let entries = &old.models[1].entries;
     flip(&old.files(1, ".log")[0], 5);
@@ -193,7 +193,7 @@ fn a_damaged_log_keeps_its_vote_and_is_complete_where_it_once_ended() {
 }
 
 #[test]
-fn an_idle_log_that_lost_nothing_is_complete_at_once() {
+fn an_idle_log_that_lost_no_entries_is_marked_repaired_immediately() {
     let old = old(Ended::Killed, 12);
     let wal = old.path("wal/wal-0000000000000001.log");
     let bytes = fs::read(&wal).unwrap();
@@ -215,7 +215,7 @@ fn an_idle_log_that_lost_nothing_is_complete_at_once() {
 }
 
 #[test]
-fn one_bit_in_the_write_ahead_log_of_a_killed_storage_is_found() {
+fn a_flipped_bit_in_the_wal_is_detected_after_a_kill() {
     for back in [1, 40] {
         let old = old(Ended::Killed, 90);
         let entries = &old.models[0].entries;
@@ -274,7 +274,7 @@ fn copy_of(old: &Old) -> Old {
 }
 
 #[test]
-fn every_bit_of_a_record_in_the_write_ahead_log_matters_and_is_found() {
+fn a_flipped_bit_anywhere_in_a_wal_record_is_detected() {
     let old = old(Ended::Killed, 12);
     let wal = "wal/wal-0000000000000001.log";
     let Payload::Data(payload) = &old.models[0].entries[6].payload else {
@@ -301,7 +301,7 @@ fn every_bit_of_a_record_in_the_write_ahead_log_matters_and_is_found() {
 }
 
 #[test]
-fn the_last_batch_of_a_killed_storage_is_proven_by_its_row() {
+fn an_index_row_distinguishes_a_corrupt_last_wal_batch_from_a_torn_tail() {
     let old = old(Ended::Killed, 12);
     let (storage, _) = old.reopen();
     append(&records(&storage, 2), vec![data(1, 12, 1)]);
@@ -325,7 +325,7 @@ fn the_last_batch_of_a_killed_storage_is_proven_by_its_row() {
 }
 
 #[test]
-fn a_vote_at_the_very_end_is_not_taken_for_a_torn_tail() {
+fn a_corrupt_vote_at_the_wal_end_is_not_treated_as_a_torn_tail() {
     let old = old(Ended::Killed, 12);
     let wal = old.path("wal/wal-0000000000000001.log");
     let end = fs::read(&wal)
@@ -339,14 +339,14 @@ fn a_vote_at_the_very_end_is_not_taken_for_a_torn_tail() {
 }
 
 #[test]
-fn a_lost_write_ahead_log_sets_everything_aside() {
+fn a_missing_wal_marks_all_logs_as_damaged() {
     let old = old(Ended::Killed, 40);
     fs::remove_dir_all(old.path("wal")).unwrap();
     assert_eq!(old.judge().len(), GROUPS as usize);
 }
 
 #[test]
-fn a_damaged_checkpoint_is_replaced_by_a_whole_write_ahead_log() {
+fn a_damaged_checkpoint_is_recovered_from_a_complete_wal() {
     let whole = old(Ended::Killed, 12);
     fs::write(whole.path("checkpoint"), b"nonsense").unwrap();
     assert_eq!(whole.judge(), []);
@@ -376,7 +376,7 @@ fn the_first_write_ahead_log_file_is_not_kept_for_recycling() {
 }
 
 #[test]
-fn a_damaged_state_matters_when_entries_are_gone() {
+fn a_corrupt_snapshot_damages_a_log_only_if_entries_were_purged() {
     let dir = ram_dir();
     let storage = open(dir.path());
     let (kept, purged) = (records(&storage, 0), records(&storage, 1));
@@ -449,7 +449,7 @@ proptest! {
 
     /// Damages one file of each class at a random position. Each log must be unchanged or reported.
     #[test]
-    fn no_harm_to_one_file_goes_unnoticed(
+    fn damage_to_any_single_file_causes_no_silent_data_loss(
         file in any::<prop::sample::Index>(),
         place in 0.0..1.0_f64,
         kind in prop_oneof![
@@ -477,7 +477,7 @@ proptest! {
     /// Fills several files with random bytes. Recovery must not panic, and no read may return an
     /// entry that was never written.
     #[test]
-    fn nonsense_everywhere_is_survived(
+    fn damage_to_several_files_never_yields_a_wrong_entry(
         harms in proptest::collection::vec(
             (any::<prop::sample::Index>(), 0.0..1.0_f64, prop_oneof![
                 Just(Harm::Flip), Just(Harm::Cut), Just(Harm::Garbage), Just(Harm::Zeros),

@@ -10,7 +10,7 @@ fn header(batch: &[u8]) -> crate::protocol::records::BatchHeader {
 }
 
 #[test]
-fn entries_come_back_as_they_were_patched() {
+fn entries_are_read_back_with_their_assigned_offsets_and_epochs() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -65,7 +65,7 @@ fn a_kill_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn a_closed_storage_needs_nothing_of_its_write_ahead_log() {
+fn a_cleanly_closed_storage_needs_no_wal_replay() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -86,7 +86,7 @@ fn a_closed_storage_needs_nothing_of_its_write_ahead_log() {
 }
 
 #[test]
-fn reads_stop_at_the_bytes_asked_for_but_give_one_entry() {
+fn reads_respect_max_bytes_but_return_at_least_one_entry() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -200,7 +200,7 @@ fn timestamps_are_found_across_segments() {
 }
 
 #[test]
-fn a_truncation_rewinds_everything_together() {
+fn a_truncation_rewinds_entries_offsets_and_epochs() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -226,7 +226,7 @@ fn a_truncation_rewinds_everything_together() {
 }
 
 #[test]
-fn a_batch_of_another_history_is_refused() {
+fn a_batch_from_a_diverged_log_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -291,7 +291,7 @@ fn an_opaque_log_keeps_any_bytes() {
 }
 
 #[test]
-fn a_log_without_its_copies_gets_them_back() {
+fn missing_file_copies_of_a_log_are_restored() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();
@@ -307,7 +307,10 @@ fn a_log_without_its_copies_gets_them_back() {
     let names = fs::read_dir(&directory).unwrap();
     let names = names.map(|entry| entry.unwrap().path());
     let copies: Vec<_> = names
-        .filter(|path| path.extension().is_some_and(|it| it == "copy"))
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == "copy")
+        })
         .collect();
     assert!(copies.len() > 4, "{copies:?}");
     for copy in &copies {
@@ -321,7 +324,7 @@ fn a_log_without_its_copies_gets_them_back() {
 }
 
 #[test]
-fn the_write_ahead_log_runs_through_many_files() {
+fn the_wal_rolls_over_to_new_files() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let logs: Vec<GroupLog> = (0..3).map(|n| records(&storage, n)).collect();
@@ -350,7 +353,7 @@ fn the_write_ahead_log_runs_through_many_files() {
 }
 
 #[test]
-fn an_error_of_the_disk_reaches_whoever_waits_and_is_final() {
+fn a_disk_error_fails_pending_and_later_writes() {
     use crate::node::storage::disk::{DiskOperation, FaultPlan};
     let dir = tempfile::tempdir().unwrap();
     open(dir.path()).close().unwrap();
@@ -380,7 +383,7 @@ fn an_error_of_the_disk_reaches_whoever_waits_and_is_final() {
 }
 
 #[test]
-fn the_numbers_count() {
+fn stats_count_batches_syncs_and_records() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     grow(&records(&storage, 0), 10);

@@ -284,7 +284,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_is_what_the_model_says(
+    fn the_log_matches_a_reference_model(
         steps in proptest::collection::vec((0..3_u32, steps()), 1..60),
     ) {
         run(&steps);

@@ -89,7 +89,7 @@ fn live(
 }
 
 #[test]
-fn a_hundred_losses_of_power_lose_nothing_that_was_acknowledged() {
+fn acknowledged_writes_survive_a_hundred_power_losses() {
     for seed in 0..100 {
         let result = lose_power_again_and_again(seed, None);
         assert_eq!(result, Ok(()), "seed {seed}");
@@ -98,7 +98,7 @@ fn a_hundred_losses_of_power_lose_nothing_that_was_acknowledged() {
 
 /// Checks that the power loss test can fail.
 #[test]
-fn each_sync_that_is_left_out_is_noticed() {
+fn the_power_loss_test_detects_each_skipped_sync() {
     use SyncKind::{Directories, Segments, States, Wal};
     for forgotten in [Wal, Segments, States, Directories] {
         let noticed =
@@ -111,7 +111,7 @@ fn each_sync_that_is_left_out_is_noticed() {
 }
 
 #[test]
-fn a_file_asks_for_a_loss_of_power_once() {
+fn a_power_cut_file_triggers_one_simulated_power_loss() {
     let dir = ram_dir();
     let request = dir.path().join("power-cut");
     fs::write(&request, "17\n").unwrap();
@@ -129,7 +129,7 @@ fn a_file_asks_for_a_loss_of_power_once() {
 
 /// After a lost vote, a node could vote for another candidate in the same term.
 #[test]
-fn without_syncs_a_vote_survives_a_loss_of_power() {
+fn without_syncs_a_vote_survives_a_power_loss() {
     let options = StorageOptions {
         sync: SyncMode::Os,
         ..OPTIONS
@@ -160,7 +160,7 @@ fn without_syncs_a_vote_survives_a_loss_of_power() {
 /// Without syncs, acknowledged entries can be lost. The remaining log must be one that existed
 /// earlier.
 #[test]
-fn without_syncs_a_loss_of_power_leaves_an_older_log() {
+fn without_syncs_a_power_loss_leaves_an_older_log() {
     for seed in 0..30 {
         let dir = ram_dir();
         fs::write(dir.path().join("ledger"), b"").unwrap();

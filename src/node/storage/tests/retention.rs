@@ -6,7 +6,7 @@ use std::fs;
 use super::*;
 
 #[test]
-fn retention_drops_whole_segments_that_have_a_state() {
+fn retention_drops_whole_segments_that_have_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -70,7 +70,7 @@ fn retention_drops_whole_segments_that_have_a_state() {
 }
 
 #[test]
-fn a_reset_continues_after_a_snapshot() {
+fn a_reset_log_continues_after_its_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -96,7 +96,7 @@ fn a_reset_continues_after_a_snapshot() {
 }
 
 #[test]
-fn a_removed_group_is_gone_and_can_come_back() {
+fn a_removed_group_is_deleted_and_can_be_created_again() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let (first, second) = (records(&storage, 0), records(&storage, 1));
@@ -118,7 +118,7 @@ fn a_removed_group_is_gone_and_can_come_back() {
 }
 
 #[test]
-fn a_state_ahead_of_the_log_is_no_snapshot() {
+fn recovery_ignores_a_snapshot_beyond_the_log_end() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -133,7 +133,7 @@ fn a_state_ahead_of_the_log_is_no_snapshot() {
 }
 
 #[test]
-fn a_removed_log_does_not_come_back_with_a_commit_position() {
+fn saving_a_commit_position_does_not_recreate_a_removed_log() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -148,7 +148,7 @@ fn a_removed_log_does_not_come_back_with_a_commit_position() {
 }
 
 #[test]
-fn a_state_is_checked_when_it_is_read() {
+fn a_snapshot_is_verified_when_it_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -179,7 +179,7 @@ fn a_state_is_checked_when_it_is_read() {
 }
 
 #[test]
-fn a_purged_log_without_its_snapshot_starts_again() {
+fn a_purged_log_without_its_snapshot_is_reset() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);

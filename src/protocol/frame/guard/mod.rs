@@ -32,8 +32,9 @@ const MIN_TAGGED: usize = 2;
 /// A 32-bit length takes at most five groups of seven bits.
 const MAX_VARINT: usize = 5;
 
-/// Checks a request (without its length field) of a supported API and version. Returns the number
-/// of bytes after its last field.
+/// Checks a request (without its length field) of a supported API and version. Returns the number of bytes
+/// after its last field. Fails if the frame is truncated, has an invalid length or null, or has too many
+/// elements.
 pub fn check_request(key: ApiKey, version: i16, frame: &[u8]) -> Result<usize, FrameError> {
     let mut walker = FrameChecker::new(version, frame, MAX_REQUEST_ELEMENTS);
     walker.skip(REQUEST_PREFIX)?;
@@ -46,7 +47,8 @@ pub fn check_request(key: ApiKey, version: i16, frame: &[u8]) -> Result<usize, F
     Ok(walker.left())
 }
 
-/// Checks a response (without its length field) of a supported API and version.
+/// Checks a response (without its length field) of a supported API and version. Fails as [`check_request`]
+/// does, and on trailing bytes.
 pub fn check_response(key: ApiKey, version: i16, frame: &[u8]) -> Result<(), FrameError> {
     let mut walker = FrameChecker::new(version, frame, MAX_RESPONSE_ELEMENTS);
     walker.skip(RESPONSE_PREFIX)?;

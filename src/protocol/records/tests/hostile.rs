@@ -33,7 +33,7 @@ fn around(codec: Compression, count: i32, records: &[u8]) -> Bytes {
 }
 
 #[test]
-fn each_lie_in_the_header_has_its_error() {
+fn each_invalid_header_field_returns_the_matching_error() {
     assert_eq!(refusal(&forged(16, &[1])), ResponseError::InvalidRecord);
     assert_eq!(
         refusal(&forged(21, &[0, 5])),
@@ -91,7 +91,7 @@ fn each_lie_in_the_header_has_its_error() {
 }
 
 #[test]
-fn a_count_above_the_room_is_refused_before_anything_is_allocated() {
+fn a_record_count_too_large_for_the_batch_is_rejected_before_allocation() {
     let mut batch = BytesMut::from(golden::bytes(golden::NONE));
     batch[23..27].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
     batch[57..61].copy_from_slice(&i32::MAX.to_be_bytes());
@@ -103,7 +103,7 @@ fn a_count_above_the_room_is_refused_before_anything_is_allocated() {
 }
 
 #[test]
-fn two_batches_and_oversized_ones_are_refused() {
+fn multiple_batches_and_oversized_batches_are_rejected() {
     let one = golden::bytes(golden::NONE);
     let two: Bytes = [&one[..], &one[..]].concat().into();
     assert_eq!(refusal(&two), ResponseError::InvalidRecord);
@@ -120,7 +120,7 @@ fn two_batches_and_oversized_ones_are_refused() {
 }
 
 #[test]
-fn every_truncation_and_every_flipped_bit_is_noticed() {
+fn every_truncation_and_every_flipped_bit_is_detected() {
     let batch = golden::bytes(golden::SNAPPY);
     for end in 0..batch.len() {
         let cut = batch.slice(..end);
@@ -135,7 +135,7 @@ fn every_truncation_and_every_flipped_bit_is_noticed() {
 }
 
 #[test]
-fn bombs_stop_at_the_cap() {
+fn decompression_bombs_stop_at_the_size_limit() {
     let zeros = vec![0; MAX_DECOMPRESSED + 1];
     for codec in [
         Compression::Gzip,
@@ -155,7 +155,7 @@ fn bombs_stop_at_the_cap() {
 }
 
 #[test]
-fn what_java_cannot_read_is_rejected() {
+fn batches_that_the_java_client_cannot_read_are_rejected() {
     let record = [12, 0, 0, 0, 1, 1, 0];
     assert!(inspect(&around(Compression::None, 1, &record)).is_ok());
     let padded = [&[0x8c, 0x80, 0x80, 0x80, 0x80, 0], &record[1..]].concat();
@@ -172,7 +172,7 @@ fn what_java_cannot_read_is_rejected() {
 }
 
 #[test]
-fn the_headers_of_a_batch_are_limited() {
+fn the_number_of_record_headers_in_a_batch_is_limited() {
     let mut batch = BatchBuilder::new();
     batch.push(0, None, None, &vec![(Bytes::new(), None); (1 << 20) + 1]);
     assert_eq!(
@@ -191,7 +191,7 @@ fn a_snappy_block_that_claims_gigabytes_is_refused() {
 }
 
 #[test]
-fn lies_within_records_are_refused() {
+fn malformed_records_are_rejected() {
     for (why, body) in [
         ("a record of no length", vec![1]),
         ("a record longer than the batch", vec![20, 0, 0, 0, 1, 1, 0]),
@@ -237,7 +237,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes_do_not_cause_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let bytes = Bytes::from(bytes);
         let _ = (validate_for_append(&bytes, ROOMY), records(&bytes), split(bytes.clone()));
         for codec in CODECS {

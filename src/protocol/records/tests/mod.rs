@@ -89,7 +89,7 @@ fn golden_batches_of_every_codec_are_valid_and_read_alike() {
 }
 
 #[test]
-fn golden_header_of_an_idempotent_producer() {
+fn the_golden_header_of_an_idempotent_producer_is_parsed() {
     let header = BatchHeader::parse(&golden::bytes(golden::NONE)).unwrap();
     assert_eq!(header.producer_id, 4_000_000_001);
     assert_eq!((header.producer_epoch, header.base_sequence), (7, 12));
@@ -98,7 +98,7 @@ fn golden_header_of_an_idempotent_producer() {
 }
 
 #[test]
-fn our_builder_makes_the_golden_bytes() {
+fn the_batch_builder_reproduces_the_golden_bytes() {
     let ours = build(
         BatchBuilder::new().producer(4_000_000_001, 7, 12),
         &golden_records(),
@@ -113,7 +113,7 @@ fn our_builder_makes_the_golden_bytes() {
 }
 
 #[test]
-fn raw_snappy_is_read_like_the_framed_one() {
+fn raw_and_framed_snappy_decode_to_the_same_records() {
     let mut batch = BytesMut::from(&golden::bytes(golden::SNAPPY)[..HEADER_LEN]);
     batch.extend_from_slice(&golden::bytes(golden::RAW_SNAPPY_BLOCK));
     let length = (batch.len() - 12) as i32;
@@ -125,7 +125,7 @@ fn raw_snappy_is_read_like_the_framed_one() {
 }
 
 #[test]
-fn patching_moves_the_batch_and_keeps_its_checksum() {
+fn patching_changes_the_base_offset_and_keeps_the_checksum() {
     let mut batch = BytesMut::from(golden::bytes(golden::ZSTD));
     patch(&mut batch, 1_000_000_007, 42);
     let header = verify(&batch).unwrap();
@@ -139,7 +139,7 @@ fn patching_moves_the_batch_and_keeps_its_checksum() {
 }
 
 #[test]
-fn append_time_replaces_every_timestamp_and_reseals() {
+fn log_append_time_replaces_every_timestamp_and_updates_the_checksum() {
     let mut batch = BytesMut::from(golden::bytes(golden::GZIP));
     set_append_time(&mut batch, 1_800_000_000_000);
     let header = validate_for_append(&batch.clone().freeze(), ROOMY).unwrap();
@@ -248,7 +248,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn what_is_built_is_read_with_every_codec(wanted in any_records()) {
+    fn built_batches_round_trip_with_every_codec(wanted in any_records()) {
         for codec in CODECS {
             let batch = build(BatchBuilder::new().compression(codec), &wanted);
             let header = validate_for_append(&batch, ROOMY).unwrap();

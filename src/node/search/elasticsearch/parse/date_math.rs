@@ -30,7 +30,8 @@ enum Unit {
 /// Maximum steps of date math in one expression.
 const MAX_STEPS: usize = 16;
 
-/// Reads a JSON value as ms since the epoch. Text is parsed as a date expression.
+/// Reads a JSON value as ms since the epoch. Text is parsed as a date expression. Fails unless the value is
+/// an integer or a valid expression.
 pub fn of_value(value: &Value, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     match value {
         Value::Number(number) => match number.as_i64() {
@@ -42,7 +43,7 @@ pub fn of_value(value: &Value, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     }
 }
 
-/// Reads a date expression as ms since the epoch.
+/// Reads a date expression as ms since the epoch. Fails unless it is a date or date math such as `now-1h`.
 pub fn of_text(text: &str, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     match expression(text, now_ms, rounding) {
         Some(ms) => Ok(ms),
@@ -288,7 +289,8 @@ fn nanos(fraction: &str) -> Option<u32> {
     plain.then(|| format!("{fraction:0<9}").parse().ok())?
 }
 
-/// Parses a duration such as `500ms`, `2s` or `1m`; `None` for `-1`, which means no limit.
+/// Parses a duration such as `500ms`, `2s` or `1m`; `None` for `-1`, which means no limit. Fails if the
+/// number or the unit is missing or invalid.
 pub fn length(place: &str, text: &str) -> Parsed<Option<Duration>> {
     if text == "-1" {
         return Ok(None);
@@ -329,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn now_is_moved_and_rounded() {
+    fn date_math_shifts_and_rounds_now() {
         assert_eq!(down("now"), NOW);
         assert_eq!(down("now-1h"), NOW - 3_600_000);
         assert_eq!(down("now/d"), down("2026-03-31"));
@@ -340,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_as_exact_as_they_are_written() {
+    fn a_date_keeps_the_precision_of_its_literal() {
         assert_eq!(down("1970-01-01"), 0);
         assert_eq!(down("1970-01-01T00:00:01.5Z"), 1_500);
         assert_eq!(down("1970-01-01T02:00+02:00"), 0);
@@ -354,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_date_is_refused_by_name() {
+    fn an_invalid_date_is_rejected_and_quoted_in_the_error() {
         for text in [
             "",
             "yesterday",
@@ -381,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_have_units() {
+    fn durations_are_parsed_with_their_units() {
         assert_eq!(
             length("timeout", "2s").unwrap(),
             Some(Duration::from_secs(2))

@@ -11,6 +11,8 @@ const MAX_NAME: usize = 512;
 /// Elasticsearch's metadata fields that cannot be searched here.
 const UNSERVED: &str = "_id, _index, _score, _doc, _source, _type, _routing, _ignored, _seq_no";
 
+/// Resolves a field name. Fails if it is empty, too long, a pattern other than `*`, or an unsupported
+/// metadata field.
 pub fn field(name: &str) -> Parsed<Field> {
     if name.is_empty() || name.len() > MAX_NAME {
         return invalid(format!("a field name must have 1 to {MAX_NAME} bytes"));
@@ -39,7 +41,8 @@ fn named(name: &str) -> Field {
     }
 }
 
-/// Parses `NAME` or `NAME^WEIGHT`. The default weight is 1.
+/// Parses `NAME` or `NAME^WEIGHT`. The default weight is 1. Fails on an invalid name, or a weight that is not
+/// a finite number.
 pub fn weighted_field(name: &str) -> Parsed<(Field, f32)> {
     let Some((name, weight)) = name.split_once('^') else {
         return Ok((field(name)?, 1.0));
@@ -50,8 +53,8 @@ pub fn weighted_field(name: &str) -> Parsed<(Field, f32)> {
     }
 }
 
-/// Converts a value for comparison with `field`. Text that looks like a number stays text, because
-/// the search looks for both the text and the number.
+/// Converts a value for comparison with `field`. Text that looks like a number stays text, because the search
+/// looks for both the text and the number. Fails if the value does not fit the field's type.
 pub fn value_of(field: &Field, value: &Value, now_ms: i64) -> Parsed<Scalar> {
     match field {
         Field::Timestamp | Field::Date => {
@@ -68,6 +71,7 @@ pub fn value_of(field: &Field, value: &Value, now_ms: i64) -> Parsed<Scalar> {
     }
 }
 
+/// Fails on null, an array or an object.
 pub fn scalar(value: &Value) -> Parsed<Scalar> {
     let number = || value.as_i64().map(Scalar::Integer);
     let fraction = || value.as_f64().map(Scalar::Float);
@@ -77,7 +81,7 @@ pub fn scalar(value: &Value) -> Parsed<Scalar> {
     scalar.ok_or_else(|| wrong("value", "a string, a number or a boolean", value))
 }
 
-/// Reads text as a number or a boolean, such as `404` or `true`.
+/// Reads text as a number or a boolean, such as `404` or `true`. `None` for any other text.
 pub fn text_as_value(text: &str) -> Option<Scalar> {
     let mut bytes = text.bytes();
     match text {

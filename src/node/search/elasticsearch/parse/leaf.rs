@@ -56,7 +56,7 @@ impl<'a> FieldClause<'a> {
     }
 }
 
-/// Parses a `match` query.
+/// Parses a `match` query. Fails on an invalid field, value or option.
 pub fn matching(body: &Value) -> Parsed<Query> {
     let leaf = FieldClause::read("match", body, "query", "query, boost, operator")?;
     let operator = leaf.options.map(|options| options.text("operator"));
@@ -70,7 +70,7 @@ pub fn matching(body: &Value) -> Parsed<Query> {
     leaf.boosted(query)
 }
 
-/// Parses `operator` or `default_operator`.
+/// Parses `operator` or `default_operator`. Fails unless it is `and`, `or` or missing, which means `or`.
 pub fn words(operator: Option<&str>) -> Parsed<Operator> {
     match operator {
         None => Ok(Operator::Any),
@@ -90,7 +90,8 @@ pub fn one_term(field: &Field, value: Scalar) -> Query {
     }
 }
 
-/// A query for words in a field. For `404` it also finds the number, and for `true` the boolean.
+/// A query for words in a field. For `404` it also finds the number, and for `true` the boolean. Fails if the
+/// field holds only numbers or dates and `text` is not one.
 pub fn in_field(field: &Field, text: String, words: Operator) -> Parsed<Query> {
     if has_values(field) {
         // Only the value `now` needs the current time, and an exact match with `now` is useless. So
@@ -126,7 +127,8 @@ fn exactly(field: &Field, wanted: &[Value], now_ms: i64) -> Parsed<Query> {
     Ok(any_of(terms.into_iter().chain(spans)))
 }
 
-/// A query for adjacent words in a field. If `text` is a date, it matches the whole day or month.
+/// A query for adjacent words in a field. If `text` is a date, it matches the whole day or month. Fails if
+/// the field holds only numbers or dates and `text` is not one.
 pub fn phrased(field: &Field, text: String, slop: u32) -> Parsed<Query> {
     if has_values(field) {
         return in_field(field, text, Operator::Any);
@@ -140,7 +142,7 @@ pub fn phrased(field: &Field, text: String, slop: u32) -> Parsed<Query> {
     Ok(any_of(std::iter::once(query).chain(span)))
 }
 
-/// Parses a `match_phrase` query.
+/// Parses a `match_phrase` query. Fails on an invalid field, value or option.
 pub fn phrase(body: &Value) -> Parsed<Query> {
     let leaf = FieldClause::read("match_phrase", body, "query", "query, boost, slop")?;
     let slop = leaf.options.map(|options| options.count("slop"));
@@ -148,6 +150,7 @@ pub fn phrase(body: &Value) -> Parsed<Query> {
     leaf.boosted(phrased(&leaf.field, leaf.text()?, slop)?)
 }
 
+/// Fails if `slop` exceeds `MAX_SLOP`.
 pub fn checked_slop(slop: usize) -> Parsed<u32> {
     if slop > MAX_SLOP {
         return invalid(format!("[slop] must be at most {MAX_SLOP}"));
@@ -155,6 +158,8 @@ pub fn checked_slop(slop: usize) -> Parsed<u32> {
     Ok(slop as u32)
 }
 
+/// Parses a `multi_match` query. Fails on an invalid field or option, an unsupported `type`, or too many
+/// clauses.
 pub fn multi_match(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     let known = "query, fields, type, operator, slop, boost";
     let object = RequestObject::new("multi_match", body, known)?;
@@ -188,12 +193,14 @@ pub fn multi_match(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     boosted(query, object)
 }
 
+/// Parses a `term` query. Fails on an invalid field, value or option.
 pub fn term(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     let leaf = FieldClause::read("term", body, "value", "value, boost")?;
     let value = std::slice::from_ref(leaf.value);
     leaf.boosted(exactly(&leaf.field, value, scope.now_ms)?)
 }
 
+/// Parses a `terms` query. Fails unless it has one field with an array of at most `MAX_VALUES` valid values.
 pub fn terms(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     let object = RequestObject::open("terms", body)?;
     let mut named = object.entries().filter(|(key, _)| *key != "boost");
@@ -229,6 +236,7 @@ fn as_indexed(field: &Field, text: String) -> String {
     }
 }
 
+/// Fails if `text` has more than `MAX_PATTERN` characters.
 pub fn prefix(field: &Field, text: String) -> Parsed<Query> {
     check_pattern("prefix", &text)?;
     let prefix = as_indexed(field, text);
@@ -236,6 +244,7 @@ pub fn prefix(field: &Field, text: String) -> Parsed<Query> {
     Ok(Query::Prefix { field, prefix })
 }
 
+/// Fails if `text` has more than `MAX_PATTERN` characters.
 pub fn wildcard(field: &Field, text: String) -> Parsed<Query> {
     check_pattern("wildcard", &text)?;
     let pattern = as_indexed(field, text);
@@ -243,13 +252,15 @@ pub fn wildcard(field: &Field, text: String) -> Parsed<Query> {
     Ok(Query::Wildcard { field, pattern })
 }
 
+/// Fails if [`checked_regex`] rejects the pattern.
 pub fn regexp(field: &Field, text: String) -> Parsed<Query> {
     let pattern = checked_regex(text)?;
     let field = field.clone();
     Ok(Query::Regexp { field, pattern })
 }
 
-/// Parses a `prefix`, `wildcard` or `regexp` query.
+/// Parses a `prefix`, `wildcard` or `regexp` query. Fails on an invalid field or option, or if `query`
+/// rejects the pattern.
 pub fn pattern(
     kind: &str,
     body: &Value,
@@ -259,7 +270,7 @@ pub fn pattern(
     leaf.boosted(query(&leaf.field, leaf.text()?)?)
 }
 
-/// Checks that a regular expression is valid and small when compiled.
+/// Fails if a regular expression is invalid, too long, or too large when compiled.
 pub fn checked_regex(pattern: String) -> Parsed<String> {
     check_pattern("regexp", &pattern)?;
     let compiled = regex::RegexBuilder::new(&pattern)
@@ -277,11 +288,13 @@ pub fn checked_regex(pattern: String) -> Parsed<String> {
     invalid(format!("[regexp] [{}] {why}", shown(&pattern)))
 }
 
+/// Parses an `exists` query. Fails on a missing or invalid `field`, or an unknown option.
 pub fn exists(body: &Value) -> Parsed<Query> {
     let object = RequestObject::new("exists", body, "field, boost")?;
     boosted(has_field(field(object.required_text("field")?)?), object)
 }
 
+/// A query for the records that have a value in `field`.
 pub fn has_field(field: Field) -> Query {
     match field {
         Field::AllText => Query::All,
@@ -289,7 +302,8 @@ pub fn has_field(field: Field) -> Query {
     }
 }
 
-/// Parses an `ids` query. An id has the form `PARTITION-OFFSET`.
+/// Parses an `ids` query. An id has the form `PARTITION-OFFSET`. Fails if there are too many ids, or if one
+/// is not a string.
 pub fn ids(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     let object = RequestObject::new("ids", body, "values, boost")?;
     let values = list(object.required("values")?);
@@ -311,7 +325,7 @@ pub fn ids(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     boosted(any_of(queries), object)
 }
 
-/// The partition and the offset of an id.
+/// Parses a document id; `None` unless it has the form `PARTITION-OFFSET`.
 pub fn record_id(id: &str) -> Option<(u32, i64)> {
     let (partition, offset) = id.split_once('-')?;
     let offset = offset.parse().ok().filter(|offset| *offset >= 0)?;

@@ -48,6 +48,7 @@ const MAX_CLAUSES: usize = 1024;
 const MAX_PATTERN: usize = 1000;
 
 impl ParseContext {
+    /// `now_ms` is the value of `now` in date math, in ms since the epoch.
     pub fn at(now_ms: i64) -> Self {
         Self { now_ms, clauses: 0 }
     }

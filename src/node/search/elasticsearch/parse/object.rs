@@ -25,7 +25,7 @@ impl<'a> RequestObject<'a> {
         }
     }
 
-    /// Reads an object without a check of its keys.
+    /// Reads an object without a check of its keys. Fails if `value` is not an object.
     pub fn open(place: &'a str, value: &'a Value) -> Parsed<Self> {
         match value {
             Value::Object(fields) => Ok(Self { place, fields }),
@@ -55,29 +55,35 @@ impl<'a> RequestObject<'a> {
         self.fields.get(key).filter(|value| !value.is_null())
     }
 
+    /// Fails if the key is missing or null.
     pub fn required(&self, key: &str) -> Parsed<&'a Value> {
         let missing = || ErrorResponse::parsing(format!("[{}] needs [{key}]", self.place));
         self.get(key).ok_or_else(missing)
     }
 
+    /// `None` if the key is missing or null. Fails if the value is not a string.
     pub fn text(&self, key: &str) -> Parsed<Option<&'a str>> {
         self.as_kind(key, "a string", Value::as_str)
     }
 
+    /// Fails if the key is missing or its value is not a string.
     pub fn required_text(&self, key: &str) -> Parsed<&'a str> {
         self.required(key)?;
         Ok(self.text(key)?.unwrap_or_default())
     }
 
+    /// `None` if the key is missing or null. Fails if the value is not a non-negative integer.
     pub fn count(&self, key: &str) -> Parsed<Option<usize>> {
         let count = |value: &Value| number_of(value)?.try_into().ok();
         self.as_kind(key, "a whole number from 0", count)
     }
 
+    /// `None` if the key is missing or null. Fails if the value is not a number.
     pub fn float(&self, key: &str) -> Parsed<Option<f64>> {
         self.as_kind(key, "a number", Value::as_f64)
     }
 
+    /// `None` if the key is missing or null. Fails unless the value is true or false, with or without quotes.
     pub fn flag(&self, key: &str) -> Parsed<Option<bool>> {
         let flag = |value: &Value| match value {
             Value::Bool(flag) => Some(*flag),
@@ -106,7 +112,7 @@ pub fn lists(names: &str, name: &str) -> bool {
     names.split(", ").any(|listed| listed == name)
 }
 
-/// Reads a whole number. Accepts text, as Elasticsearch does.
+/// Reads a whole number. Accepts text, as Elasticsearch does. `None` for any other value.
 pub fn number_of(value: &Value) -> Option<i64> {
     match value {
         Value::Number(number) => number.as_i64(),
@@ -115,6 +121,7 @@ pub fn number_of(value: &Value) -> Option<i64> {
     }
 }
 
+/// Always fails, with a `parsing_exception`.
 pub fn invalid<T>(reason: impl Into<String>) -> Parsed<T> {
     Err(ErrorResponse::parsing(reason))
 }
@@ -149,6 +156,7 @@ pub fn shown(text: &str) -> String {
     shown
 }
 
+/// The elements of an array, or any other value as a list of one.
 pub fn list(value: &Value) -> &[Value] {
     match value {
         Value::Array(values) => values,
@@ -156,6 +164,7 @@ pub fn list(value: &Value) -> &[Value] {
     }
 }
 
+/// Reads a string or an array of strings. Fails on any other value.
 pub fn texts(place: &str, value: &Value) -> Parsed<Vec<String>> {
     let text = |value: &Value| match value {
         Value::String(text) => Ok(text.clone()),
@@ -164,7 +173,7 @@ pub fn texts(place: &str, value: &Value) -> Parsed<Vec<String>> {
     list(value).iter().map(text).collect()
 }
 
-/// Returns a string. Converts a number or a boolean to text.
+/// Returns a string. Converts a number or a boolean to text. Fails on null, an array or an object.
 pub fn plain_text(place: &str, value: &Value) -> Parsed<String> {
     match value {
         Value::String(text) => Ok(text.clone()),

@@ -19,7 +19,8 @@ pub struct Params {
 }
 
 impl Params {
-    /// Reads a query string. A parameter that is in none of the comma-separated lists is an error.
+    /// Reads a query string. A parameter that is in none of the comma-separated lists is an error. So is a
+    /// query string longer than `MAX_BYTES`.
     pub fn read(line: &str, known: &[&str]) -> Parsed<Self> {
         if line.len() > MAX_BYTES {
             let reason = format!("the parameters are longer than {MAX_BYTES} bytes");
@@ -40,7 +41,8 @@ impl Params {
         self.values.get(key).map(String::as_str)
     }
 
-    /// A boolean; a parameter without a value is true.
+    /// A boolean; a parameter without a value is true. A missing one is `otherwise`. Fails on values other
+    /// than `true` and `false`.
     pub fn flag(&self, key: &str, otherwise: bool) -> Parsed<bool> {
         match self.get(key) {
             None => Ok(otherwise),
@@ -50,6 +52,7 @@ impl Params {
         }
     }
 
+    /// `None` if the parameter is missing. Fails if it is not a non-negative integer.
     pub fn count(&self, key: &str) -> Parsed<Option<usize>> {
         let count = |text: &str| {
             let wrong = |_| wrong(key, "a whole number from 0", text);
@@ -65,6 +68,7 @@ impl Params {
     }
 }
 
+/// The error for a parameter with an invalid value.
 pub fn wrong(key: &str, expected: &str, value: &str) -> ErrorResponse {
     let value = shown(value);
     ErrorResponse::argument(format!("[{key}] must be {expected}, not [{value}]"))

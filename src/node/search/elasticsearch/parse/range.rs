@@ -26,6 +26,7 @@ enum DigitsAs {
     Millis,
 }
 
+/// Parses a `range` query. Fails on an invalid field, bound or format, or on two bounds for the same end.
 pub fn range(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     let (name, value) = RequestObject::open("range", body)?.single()?;
     let object = RequestObject::new("range", value, "gte, gt, lte, lt, boost, format")?;
@@ -44,8 +45,8 @@ pub fn range(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     boosted(range.query()?, object)
 }
 
-/// Builds a range query. If an end is read as a date, four digits are a year, and other numbers are
-/// ms since the epoch.
+/// Builds a range query. If an end is read as a date, four digits are a year, and other numbers are ms since
+/// the epoch. Fails if an end is not a valid value for the field.
 pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query> {
     let range = WrittenRange {
         field,

@@ -62,12 +62,13 @@ impl SearchRequest {
     }
 }
 
+/// Parses the URL parameters of `_search`. Fails if one is unknown, or if they are too long.
 pub fn search_params(line: &str) -> Parsed<Params> {
     Params::read(line, &[OPTIONS, HINTS, TOPICS])
 }
 
-/// Parses a `_search` request. URL parameters override the keys of `body`, which is null if the
-/// request has no body.
+/// Parses a `_search` request. URL parameters override the keys of `body`, which is null if the request has
+/// no body. Fails on an unknown key, an invalid value or an exceeded limit.
 pub fn search_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchRequest> {
     let empty = Value::Object(Map::new());
     let body = if body.is_null() { &empty } else { body };
@@ -189,12 +190,14 @@ fn deadline(object: RequestObject, params: &Params) -> Parsed<Duration> {
     Ok(timeout.map_or(DEADLINE, |timeout| timeout.min(DEADLINE)))
 }
 
+/// Parses the URL parameters of `_count`. Fails if one is unknown, or if they are too long.
 pub fn count_params(line: &str) -> Parsed<Params> {
     let known = "q, df, default_operator, preference, lenient";
     Params::read(line, &[known, TOPICS])
 }
 
-/// Parses a `_count` request. `body` is null if the request has no body.
+/// Parses a `_count` request. `body` is null if the request has no body. Fails on an invalid query, or a key
+/// other than `query`.
 pub fn count_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchQuery> {
     let empty = Value::Object(Map::new());
     let body = if body.is_null() { &empty } else { body };

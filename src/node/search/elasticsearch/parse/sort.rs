@@ -9,13 +9,13 @@ use crate::node::search::{Field, Order, SortCriterion, SortKey};
 
 const MAX_KEYS: usize = 8;
 
-/// Parses `sort` of the body: a name, `{"name": "desc"}`, `{"name": {"order": "desc"}}`, or a list
-/// of these.
+/// Parses `sort` of the body: a name, `{"name": "desc"}`, `{"name": {"order": "desc"}}`, or a list of these.
+/// Fails on an invalid field or order, or on too many keys.
 pub fn sort(value: &Value) -> Parsed<Vec<SortCriterion>> {
     checked(list(value).iter().map(one).collect::<Parsed<_>>()?)
 }
 
-/// Parses `?sort=name:desc,other`.
+/// Parses `?sort=name:desc,other`. Fails on an invalid field or order, or on too many keys.
 pub fn line(text: &str) -> Parsed<Vec<SortCriterion>> {
     let key = |part: &str| match part.rsplit_once(':') {
         Some((name, order)) => by(name, Some(order)),

@@ -22,6 +22,7 @@ pub enum SourceFilter {
 }
 
 impl SourceFilter {
+    /// Parses `_source` of the body. Fails on a wrong JSON type, an unknown key or too many patterns.
     pub fn read(value: &Value) -> Parsed<Self> {
         match value {
             Value::Bool(true) => Ok(Self::All),
@@ -45,6 +46,8 @@ impl SourceFilter {
         }
     }
 
+    /// A filter by path patterns; without any, it keeps everything. Fails on more than `MAX_PATTERNS`
+    /// patterns.
     pub fn paths(includes: Vec<String>, excludes: Vec<String>) -> Parsed<Self> {
         if includes.len() + excludes.len() > MAX_PATTERNS {
             return invalid(format!("[_source] takes at most {MAX_PATTERNS} patterns"));
@@ -158,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_as_it_was_written() {
+    fn source_filtering_leaves_the_kept_fields_unchanged() {
         let source = r#"{ "z": -943305.0469559873, "b": { "y": 1.0, "x": 1e400, "w": "\u00fc" },
             "a": [ 123456789012345678901234567890, { "c": 1, "d": 2.50 } ] }"#;
         let kept = |filter: &Value| {
@@ -178,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_chosen_by_path() {
+    fn source_fields_are_selected_by_path() {
         assert_eq!(filtered(&json!(false)), None);
         assert_eq!(
             filtered(&json!("message")),
@@ -200,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_fit_whole_texts() {
+    fn a_pattern_must_match_the_whole_text() {
         for (pattern, text) in [
             ("*", ""),
             ("a*", "a"),

@@ -104,7 +104,7 @@ fn terms_over_many_splits_are_counted_exactly() {
 }
 
 #[test]
-fn a_least_count_is_that_of_all_splits_together() {
+fn min_doc_count_applies_to_the_total_of_all_splits() {
     let talk = Talk::of(12);
     let terms = json!({ "field": "w.keyword", "size": 500, "min_doc_count": 60 });
     let asked = json!({ "t": { "terms": terms } });
@@ -116,7 +116,7 @@ fn a_least_count_is_that_of_all_splits_together() {
 }
 
 #[test]
-fn lists_within_others_are_counted_exactly() {
+fn nested_terms_aggregations_are_counted_exactly() {
     let talk = Talk::of(12);
     let inner = json!({ "terms": { "field": "w.keyword", "size": 3, "segment_size": 14 } });
     let asked = json!({ "p": { "terms": { "field": "_partition" }, "aggs": { "t": inner } } });
@@ -126,7 +126,7 @@ fn lists_within_others_are_counted_exactly() {
 
 /// Each node truncates its list of terms, and the error bound covers what is missing.
 #[test]
-fn between_nodes_the_error_is_told() {
+fn merging_across_nodes_reports_the_doc_count_error_bound() {
     let talk = Talk::of(12);
     let terms = json!({ "field": "w.keyword", "size": 5, "segment_size": 6 });
     let asked = json!({ "t": { "terms": terms } });
@@ -154,7 +154,7 @@ fn between_nodes_the_error_is_told() {
 }
 
 #[test]
-fn every_kind_of_part_survives_the_link() {
+fn every_kind_of_intermediate_result_round_trips() {
     let talk = Talk::of(2);
     let asked = json!({
         "t": { "terms": { "field": "w.keyword" }, "aggs": { "m": { "avg": { "field": "_offset" } } } },
@@ -189,7 +189,7 @@ fn every_kind_of_part_survives_the_link() {
 }
 
 #[test]
-fn aggregations_are_joined_over_splits_and_partitions() {
+fn aggregations_are_merged_across_splits_and_partitions() {
     let mut fixture = Fixture::of(&[r#"{"level":"warn","ms":10}"#, r#"{"level":"info","ms":20}"#]);
     fixture.push(&[r#"{"level":"warn","ms":40}"#, "no level"]);
     fixture.settle();
@@ -215,7 +215,7 @@ fn aggregations_are_joined_over_splits_and_partitions() {
 
 /// Uses the same offset as the parser does for calendar weeks.
 #[test]
-fn weeks_of_seven_days_from_the_fourth_begin_on_monday() {
+fn seven_day_buckets_with_a_four_day_offset_begin_on_monday() {
     let fixture = Fixture::of(&[
         r#"{"at":"2026-11-22T23:59:59Z"}"#,
         r#"{"at":"2026-11-23T00:00:00Z"}"#,
@@ -232,7 +232,7 @@ fn weeks_of_seven_days_from_the_fourth_begin_on_monday() {
 }
 
 #[test]
-fn wrong_and_huge_aggregations_are_refused() {
+fn invalid_and_oversized_aggregations_are_rejected() {
     let mut fixture = Fixture::new();
     fixture.push_many(70_000);
     fixture.settle();

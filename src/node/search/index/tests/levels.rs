@@ -45,7 +45,7 @@ fn few_records_are_indexed_in_memory_and_many_on_disk() {
 }
 
 #[test]
-fn small_splits_are_joined() {
+fn small_splits_are_merged() {
     let mut fixture = Fixture::new();
     for _ in 0..64 {
         fixture.push_many(10);
@@ -64,7 +64,7 @@ fn small_splits_are_joined() {
 }
 
 #[test]
-fn sealed_splits_are_joined_to_large_ones() {
+fn sealed_splits_are_merged_into_larger_ones() {
     let mut fixture = Fixture::new();
     fixture.push_many(340_000);
     fixture.settle();
@@ -80,7 +80,7 @@ fn sealed_splits_are_joined_to_large_ones() {
 }
 
 #[test]
-fn a_restart_uses_what_is_on_disk_and_indexes_the_rest() {
+fn a_restart_reuses_splits_on_disk_and_indexes_the_rest() {
     let mut fixture = Fixture::new();
     fixture.push_many(41_000);
     fixture.settle();
@@ -109,7 +109,7 @@ fn only_committed_records_are_found() {
 }
 
 #[test]
-fn a_large_backlog_is_told_and_not_waited_for() {
+fn a_large_backlog_is_reported_as_lag_and_does_not_delay_a_search() {
     let mut fixture = Fixture::new();
     fixture.push_many(25_000);
     let below = fixture.below();
@@ -159,7 +159,7 @@ fn file(split: &std::path::Path, ending: &str) -> PathBuf {
 }
 
 #[test]
-fn a_flipped_bit_is_noticed() {
+fn a_flipped_bit_in_a_split_is_detected() {
     for ending in [".idx", ".term", ".pos", ".fast", ".fieldnorm"] {
         heals_from(|split| {
             let file = file(split, ending);
@@ -172,14 +172,14 @@ fn a_flipped_bit_is_noticed() {
 }
 
 #[test]
-fn a_missing_file_is_noticed() {
+fn a_missing_split_file_is_detected() {
     heals_from(|split| fs::remove_file(file(split, ".fast")).unwrap());
     heals_from(|split| fs::remove_file(file(split, "meta.json")).unwrap());
     heals_from(|split| fs::remove_file(file(split, "manifest")).unwrap());
 }
 
 #[test]
-fn a_cut_file_is_noticed() {
+fn a_truncated_split_file_is_detected() {
     for ending in ["manifest", "meta.json", ".term", ".store"] {
         heals_from(|split| {
             let file = file(split, ending);
@@ -190,7 +190,7 @@ fn a_cut_file_is_noticed() {
 }
 
 #[test]
-fn a_file_that_is_cut_while_it_is_open_is_an_error() {
+fn a_split_file_truncated_while_open_is_an_error() {
     for ending in [".idx", ".fast"] {
         let mut fixture = Fixture::new();
         fixture.push_many(20_000);
@@ -214,7 +214,7 @@ fn a_file_that_is_cut_while_it_is_open_is_an_error() {
 }
 
 #[test]
-fn a_split_that_is_removed_is_still_searched_by_who_has_it() {
+fn a_removed_split_stays_readable_for_running_searches() {
     let mut fixture = Fixture::new();
     fixture.push_many(20_000);
     fixture.settle();
@@ -223,7 +223,7 @@ fn a_split_that_is_removed_is_still_searched_by_who_has_it() {
 }
 
 #[test]
-fn a_foreign_split_and_a_building_site_are_removed() {
+fn foreign_splits_and_leftover_build_directories_are_removed() {
     let mut fixture = Fixture::new();
     fixture.push_many(61_000);
     fixture.settle();
@@ -257,7 +257,7 @@ fn a_foreign_split_and_a_building_site_are_removed() {
 }
 
 #[test]
-fn of_overlapping_splits_the_longer_is_used() {
+fn the_longer_of_two_overlapping_splits_is_used() {
     let mut fixture = Fixture::new();
     fixture.push_many(160_000);
     let mut turn = fixture.index.blocking_lock();
@@ -283,7 +283,7 @@ fn of_overlapping_splits_the_longer_is_used() {
 }
 
 #[test]
-fn splits_of_another_history_are_built_again() {
+fn splits_of_a_diverged_log_are_rebuilt() {
     let mut fixture = Fixture::new();
     fixture.push_many(20_000);
     fixture.push_many(20_000);
@@ -308,7 +308,7 @@ fn splits_of_another_history_are_built_again() {
 }
 
 #[test]
-fn what_retention_dropped_is_not_found() {
+fn records_removed_by_retention_are_not_found() {
     let mut fixture = Fixture::new();
     fixture.push_many(65_000);
     fixture.settle();
@@ -342,7 +342,7 @@ fn compact(log: &GroupLog, upto: i64) {
 }
 
 #[test]
-fn what_compaction_removed_is_not_found() {
+fn records_removed_by_compaction_are_not_found() {
     let mut fixture = Fixture::new();
     fixture.push_many(45_000);
     fixture.settle();
@@ -365,7 +365,7 @@ fn what_compaction_removed_is_not_found() {
 }
 
 #[test]
-fn what_a_client_deleted_is_not_found() {
+fn records_deleted_by_a_client_are_not_found() {
     let mut fixture = Fixture::new();
     fixture.push_many(45_000);
     fixture.settle();
@@ -381,7 +381,7 @@ fn what_a_client_deleted_is_not_found() {
 }
 
 #[test]
-fn young_splits_of_a_deposed_leader_are_forgotten_and_come_back() {
+fn in_memory_splits_of_a_deposed_leader_are_dropped_and_rebuilt() {
     let mut fixture = Fixture::new();
     fixture.push_many(22_000);
     fixture.settle();
@@ -392,7 +392,7 @@ fn young_splits_of_a_deposed_leader_are_forgotten_and_come_back() {
 }
 
 #[test]
-fn a_gap_is_filled() {
+fn a_gap_between_splits_is_indexed() {
     let mut fixture = Fixture::new();
     // A short first batch, so that the index splits start inside batches.
     fixture.push_many(7);

@@ -20,7 +20,7 @@ fn is_found_by_offset(fixture: &Fixture) {
 }
 
 #[test]
-fn odd_documents_are_capped_and_found() {
+fn documents_beyond_the_indexing_limits_are_capped_and_still_found() {
     let deep = format!("{}\"bottom\"{}", "{\"a\":".repeat(100), "}".repeat(100));
     let absurd = format!("{}1{}", "{\"a\":".repeat(5000), "}".repeat(5000));
     let wide: Vec<String> = (0..5000)
@@ -62,7 +62,7 @@ fn odd_documents_are_capped_and_found() {
 }
 
 #[test]
-fn tombstones_and_bytes_are_found_by_key_and_offset() {
+fn tombstones_and_binary_values_are_found_by_key_and_offset() {
     let mut fixture = Fixture::new();
     fixture.push_record(Some(b"gone"), None, &[]);
     fixture.push_record(Some(b"bytes"), Some(&[0xc3, 0x28, 0, 0xff]), &[]);
@@ -111,7 +111,7 @@ fn records_of_aborted_transactions_are_not_found() {
 }
 
 #[test]
-fn whole_texts_are_as_long_as_their_characters() {
+fn keyword_and_key_length_limits_count_characters() {
     let wide = "ü".repeat(200);
     let longer = "ü".repeat(257);
     let mut fixture = Fixture::new();
@@ -129,7 +129,7 @@ fn whole_texts_are_as_long_as_their_characters() {
 }
 
 #[test]
-fn a_document_is_answered_as_it_was_produced() {
+fn a_document_is_returned_as_it_was_produced() {
     let own =
         r#"{ "z": -943305.0469559873, "a": 123456789012345678901234567890, "n": 1.0, "z": 1e2 }"#;
     let fixture = Fixture::of(&[own, &format!(" {own}\n"), "{\"a\": 1} and more"]);
@@ -141,7 +141,7 @@ fn a_document_is_answered_as_it_was_produced() {
 }
 
 #[test]
-fn every_codec_is_read_and_control_batches_are_passed_over() {
+fn every_codec_is_indexed_and_control_batches_are_skipped() {
     let mut fixture = Fixture::new();
     let codecs = [
         Compression::None,
@@ -174,7 +174,7 @@ fn every_codec_is_read_and_control_batches_are_passed_over() {
 }
 
 #[test]
-fn a_batch_that_does_not_unpack_is_passed_over() {
+fn a_batch_that_cannot_be_decompressed_is_skipped() {
     let mut fixture = Fixture::new();
     let mut batch = BatchBuilder::new().compression(Compression::Gzip);
     batch.push(5, None, Some(b"lost"), &[]);
@@ -197,7 +197,7 @@ fn a_batch_that_does_not_unpack_is_passed_over() {
 }
 
 #[test]
-fn a_document_has_one_kind_for_each_path() {
+fn the_mapping_has_one_type_for_each_path() {
     let fixture = Fixture::of(&[
         r#"{"a":1,"b":true,"c":"x","d":"2026-01-01","e":{"f":1}}"#,
         r#"{"a":1.5,"b":"no","c":["y","z"],"d":"2026-01-02","e":{"f":null}}"#,
@@ -264,7 +264,7 @@ proptest! {
 }
 
 #[test]
-fn values_that_are_not_wanted_take_no_room() {
+fn excluded_sources_do_not_count_toward_the_response_size_limit() {
     let mut fixture = Fixture::new();
     let large = "x".repeat(900_000);
     let headers = [(Bytes::from("trace"), Some(Bytes::from("7")))];

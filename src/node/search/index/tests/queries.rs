@@ -20,7 +20,7 @@ fn fixture() -> Fixture {
 }
 
 #[test]
-fn words_are_found_in_a_field_and_everywhere() {
+fn match_queries_search_one_field_or_all_fields() {
     let fixture = fixture();
     assert_eq!(fixture.find(any_of(path("user.name"), "ADA")), [0, 2]);
     assert_eq!(
@@ -40,7 +40,7 @@ fn words_are_found_in_a_field_and_everywhere() {
 }
 
 #[test]
-fn phrases_have_an_order_and_a_slop() {
+fn phrase_queries_respect_word_order_and_slop() {
     let fixture = fixture();
     let phrase = |text: &str, slop| Query::Phrase {
         field: path("message"),
@@ -61,7 +61,7 @@ fn phrases_have_an_order_and_a_slop() {
 }
 
 #[test]
-fn values_are_found_as_they_are() {
+fn term_queries_match_exact_values() {
     let fixture = fixture();
     assert_eq!(fixture.find(term(path("user.name"), "ada")), [0, 2]);
     assert_eq!(fixture.find(term(path("user.name"), "Ada")), [0_i64; 0]);
@@ -116,7 +116,7 @@ fn beyond(value: impl Into<Scalar>) -> Bound<Scalar> {
 }
 
 #[test]
-fn ranges_are_of_numbers_moments_and_text() {
+fn range_queries_match_numbers_dates_and_text() {
     let fixture = fixture();
     let age = |lower, upper| range(path("user.age"), lower, upper);
     assert_eq!(fixture.find(age(from(36), Bound::Unbounded)), [0, 1]);
@@ -148,7 +148,7 @@ fn ranges_are_of_numbers_moments_and_text() {
 }
 
 #[test]
-fn digits_are_found_as_numbers_and_as_moments() {
+fn digits_match_both_numbers_and_dates() {
     let fixture = Fixture::of(&[
         r#"{"when":"2024-01-10T12:00:00Z","price":-15.375}"#,
         r#"{"when":1704888000000,"price":15}"#,
@@ -178,7 +178,7 @@ fn digits_are_found_as_numbers_and_as_moments() {
 }
 
 #[test]
-fn the_end_of_time_is_said() {
+fn ranges_of_booleans_or_dates_after_2262_are_rejected() {
     let fixture = fixture();
     let far = Bound::Included(Scalar::Date(i64::MAX / 1_000_000 + 1));
     let words = fixture
@@ -193,7 +193,7 @@ fn the_end_of_time_is_said() {
 }
 
 #[test]
-fn records_are_found_by_where_they_are() {
+fn records_are_found_by_partition_and_offset() {
     let fixture = fixture();
     assert_eq!(fixture.find(term(Field::Offset, 3)), [3]);
     assert_eq!(
@@ -225,7 +225,7 @@ fn records_are_found_by_where_they_are() {
 }
 
 #[test]
-fn keys_and_headers_are_found_as_they_were_sent() {
+fn keys_and_headers_are_matched_exactly() {
     let mut fixture = Fixture::new();
     let header = |name: &'static str, value: &'static str| -> Header {
         (Bytes::from(name), Some(Bytes::from(value)))
@@ -257,7 +257,7 @@ fn keys_and_headers_are_found_as_they_were_sent() {
 }
 
 #[test]
-fn beginnings_and_patterns_stand_for_words() {
+fn prefixes_and_patterns_expand_to_matching_words() {
     let fixture = fixture();
     let prefix = |field: Field, prefix: &str| Query::Prefix {
         field,
@@ -291,7 +291,7 @@ fn beginnings_and_patterns_stand_for_words() {
 }
 
 #[test]
-fn a_field_exists_where_it_has_a_value() {
+fn an_exists_query_matches_records_with_a_value_in_the_field() {
     let long = format!(
         r#"{{"text":{{"long":"{}"}},"nothing":null}}"#,
         "long ".repeat(100)
@@ -309,7 +309,7 @@ fn a_field_exists_where_it_has_a_value() {
 }
 
 #[test]
-fn queries_are_combined() {
+fn compound_queries_combine_their_clauses() {
     let fixture = fixture();
     let ada = || any_of(path("user.name"), "ada");
     let byron = || any_of(path("user.name"), "byron");
@@ -373,7 +373,7 @@ fn queries_are_combined() {
 }
 
 #[test]
-fn what_takes_too_much_is_refused() {
+fn queries_that_exceed_a_limit_are_rejected() {
     let mut fixture = fixture();
     let mut deep = Query::All;
     for _ in 0..100 {

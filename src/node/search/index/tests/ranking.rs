@@ -39,7 +39,7 @@ fn the_better_match_comes_first_and_ties_are_in_order() {
 }
 
 #[test]
-fn hits_are_in_the_order_of_a_field_and_those_without_come_last() {
+fn hits_are_sorted_by_field_with_missing_values_last() {
     let mut fixture = Fixture::of(&[r#"{"a":3,"b":"x"}"#, r#"{"a":1.5}"#, r#"{"b":"y"}"#]);
     fixture.push(&[r#"{"a":[0,9],"b":"x"}"#, r#"{"a":"text"}"#]);
     fixture.settle();
@@ -82,7 +82,7 @@ fn hits_are_in_the_order_of_a_field_and_those_without_come_last() {
 }
 
 #[test]
-fn the_page_is_the_best_of_all_and_the_count_is_capped() {
+fn a_page_has_the_top_hits_and_the_total_is_capped() {
     let mut fixture = Fixture::new();
     fixture.push_many(12_000);
     fixture.settle();
@@ -126,7 +126,7 @@ fn varied(seed: u64, count: usize) -> Vec<String> {
 }
 
 #[test]
-fn what_is_skipped_would_not_have_been_among_the_best() {
+fn skipping_low_scores_does_not_change_the_top_hits() {
     let mut fixture = Fixture::new();
     // Several splits, in memory and on disk, with many equal scores.
     for (seed, count) in [(1, 21_000), (2, 3000), (3, 40)] {
@@ -177,7 +177,7 @@ fn what_is_skipped_would_not_have_been_among_the_best() {
 }
 
 #[test]
-fn of_hits_that_score_alike_the_first_are_found_and_all_are_counted() {
+fn tied_scores_return_the_first_hits_and_count_all_hits() {
     let mut fixture = Fixture::new();
     fixture.push_many(28_000);
     fixture.settle();
@@ -221,7 +221,7 @@ fn of_hits_that_score_alike_the_first_are_found_and_all_are_counted() {
 }
 
 #[test]
-fn a_document_says_when_it_was() {
+fn the_document_timestamp_falls_back_to_the_record_timestamp() {
     let fixture = Fixture::of(&[
         r#"{"@timestamp":"1970-01-01T00:01:00Z","paid":"1970-01-01T00:00:09.5Z"}"#,
         r#"{"@timestamp":"no time"}"#,

@@ -34,7 +34,7 @@ fn parse(line: &str) -> (Subject, Vec<u8>) {
 }
 
 #[test]
-fn frames_of_a_foreign_encoder_are_walked_and_decoded() {
+fn frames_of_an_independent_encoder_are_validated_and_decoded() {
     let mut seen = 0;
     for (subject, frame) in FRAMES
         .lines()

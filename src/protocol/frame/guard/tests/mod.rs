@@ -82,7 +82,7 @@ fn decode(subject: Subject, frame: &[u8]) -> bool {
 }
 
 #[test]
-fn every_row_is_parsed() {
+fn the_schema_of_every_supported_api_parses() {
     fn check(fields: &[Field]) {
         for field in fields {
             let valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
@@ -124,7 +124,7 @@ fn flexible_messages_have_flexible_headers() {
 }
 
 #[test]
-fn messages_of_the_codec_are_walked_to_their_last_byte() {
+fn validation_consumes_every_byte_of_an_encoded_message() {
     for subject in subjects() {
         for seed in SEEDS {
             let made = make(subject, Plan::Valid, seed);
@@ -138,7 +138,7 @@ fn messages_of_the_codec_are_walked_to_their_last_byte() {
 }
 
 #[test]
-fn the_codec_knows_no_tag_that_the_schema_does_not() {
+fn the_schema_has_every_tagged_field_of_the_codec() {
     for subject in subjects() {
         for tag in 0..10 {
             let made = make(subject, Plan::StrayTag(tag), 1);
@@ -176,7 +176,7 @@ fn null_is_refused_where_the_codec_refuses_it() {
 }
 
 #[test]
-fn every_truncation_is_refused() {
+fn every_truncated_frame_is_rejected() {
     for subject in subjects() {
         let frame = make(subject, Plan::Valid, 3).frame;
         for end in 0..frame.len() {
@@ -196,7 +196,7 @@ fn every_truncation_is_refused() {
 
 /// librdkafka sends three bytes after its Metadata request for all topics.
 #[test]
-fn bytes_behind_a_request_are_passed_over() {
+fn trailing_bytes_after_a_request_are_ignored() {
     for subject in subjects().filter(|subject| subject.side == Side::Request) {
         let frame = Bytes::from(make(subject, Plan::Valid, 3).frame);
         let longer = Bytes::from([&frame[..], &[1, 0, 0]].concat());
@@ -276,7 +276,7 @@ fn a_frame_of_too_many_tiny_elements_is_refused() {
 }
 
 #[test]
-fn a_tagged_field_must_fill_its_size() {
+fn a_tagged_field_must_match_its_declared_size() {
     let subject = Subject {
         key: ApiKey::ApiVersions,
         version: 3,
@@ -304,7 +304,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn no_bytes_panic(subject in any_subject(), body in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_do_not_cause_a_panic(subject in any_subject(), body in prop::collection::vec(any::<u8>(), 0..200)) {
         let mut frame = body;
         if subject.side == Side::Request && frame.len() >= 4 {
             frame[..2].copy_from_slice(&(subject.key as i16).to_be_bytes());
@@ -314,7 +314,7 @@ proptest! {
     }
 
     #[test]
-    fn no_mutation_panics(
+    fn mutated_frames_do_not_cause_a_panic(
         subject in any_subject(),
         seed: u64,
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),

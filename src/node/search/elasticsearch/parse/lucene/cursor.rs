@@ -37,7 +37,7 @@ impl<'t> Cursor<'t> {
         Self { rest: text }
     }
 
-    /// Skips whitespace and returns the next character, which stays in the text.
+    /// Skips whitespace and returns the next character, which stays in the text. `None` at the end.
     pub fn peek(&mut self) -> Option<char> {
         self.rest = self.rest.trim_start();
         self.rest.chars().next()
@@ -71,7 +71,7 @@ impl<'t> Cursor<'t> {
         token
     }
 
-    /// Reads `AND`, `&&`, `OR` or `||`.
+    /// Reads `AND`, `&&`, `OR` or `||`. `None` if something else comes next.
     pub fn conjunction(&mut self) -> Option<Conjunction> {
         if self.take_keyword("AND") || self.take("&&") {
             Some(Conjunction::And)
@@ -82,7 +82,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Reads `+`, `-`, `!` or `NOT`.
+    /// Reads `+`, `-`, `!` or `NOT`. `None` if something else comes next.
     pub fn occur(&mut self) -> Option<Occur> {
         if self.take("+") {
             Some(Occur::Must)
@@ -115,15 +115,15 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Reads a phrase such as `"out of memory"~2`. The number is the slop; it is 0 if it is
-    /// missing.
+    /// Reads a phrase such as `"out of memory"~2`. The number is the slop; it is 0 if it is missing. Fails
+    /// without a closing quote, or on an invalid slop.
     pub fn phrase(&mut self) -> Parsed<(String, usize)> {
         let text = unescaped(self.delimited('"')?);
         let slop = self.number_after('~', "slop")?;
         Ok((text, slop.unwrap_or(0.0) as usize))
     }
 
-    /// Reads `/.../`. A slash inside is written `\/`.
+    /// Reads `/.../`. A slash inside is written `\/`. Fails without a closing slash.
     pub fn regex(&mut self) -> Parsed<String> {
         Ok(self.delimited('/')?.replace("\\/", "/"))
     }
@@ -137,7 +137,7 @@ impl<'t> Cursor<'t> {
         Ok(&inside[..end])
     }
 
-    /// Reads a weight such as `^2.5`.
+    /// Reads a weight such as `^2.5`. `None` if no `^` comes next. Fails if no valid number follows it.
     pub fn boost(&mut self) -> Parsed<Option<f32>> {
         let boost = self.number_after('^', "boost")?;
         Ok(boost.map(|boost| boost as f32))
@@ -159,7 +159,8 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Reads `[1 TO 5]`, `{1 TO 5}` or a mix of both. `*` means no limit.
+    /// Reads `[1 TO 5]`, `{1 TO 5}` or a mix of both. `*` means no limit. Fails if a bracket, a bound or `TO`
+    /// is missing.
     pub fn range(&mut self) -> Parsed<Ends> {
         let lower = self.bracket("[", "{")?;
         let from = self.end()?;
@@ -192,7 +193,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Reads `>5`, `>=5`, `<5` or `<=5`.
+    /// Reads `>5`, `>=5`, `<5` or `<=5`. Fails if no value follows the operator.
     pub fn comparison(&mut self) -> Parsed<Ends> {
         let is_lower = self.take(">");
         if !is_lower {
@@ -211,6 +212,7 @@ impl<'t> Cursor<'t> {
         })
     }
 
+    /// A syntax error that says that `what` should come next.
     pub fn expected(&self, what: &str) -> ErrorResponse {
         let place = match shown(self.rest) {
             rest if rest.is_empty() => "the end".to_owned(),
@@ -220,6 +222,7 @@ impl<'t> Cursor<'t> {
         ErrorResponse::parsing(reason)
     }
 
+    /// A syntax error that quotes the unparsed text.
     pub fn unexpected(&self) -> ErrorResponse {
         let rest = shown(self.rest);
         ErrorResponse::parsing(format!(

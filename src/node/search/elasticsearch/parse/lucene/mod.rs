@@ -24,7 +24,8 @@ const MAX_BYTES: usize = 16 << 10;
 /// The fields that are searched for words without a field name, with their weights.
 type Fields = [(Field, f32)];
 
-/// Parses a `query_string` query.
+/// Parses a `query_string` query. Fails on a syntax error, an invalid field or option, or a query that
+/// exceeds a limit.
 pub fn query_string(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query> {
     const KNOWN: &str = "query, default_field, fields, default_operator, minimum_should_match, \
                          boost, lenient";
@@ -51,7 +52,8 @@ pub fn query_string(body: &Value, scope: &mut ParseContext, depth: usize) -> Par
     boosted(reader.read(text, &fields, depth)?, object)
 }
 
-/// Parses the URL parameter `q`, with the values of `df` and `default_operator`.
+/// Parses the URL parameter `q`, with the values of `df` and `default_operator`. Fails on a syntax error, an
+/// invalid field or option, or a query that exceeds a limit.
 pub fn line(
     text: &str,
     default_field: Option<&str>,

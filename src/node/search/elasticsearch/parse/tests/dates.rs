@@ -19,7 +19,7 @@ fn moments(field: Field, first: &str, last: &str) -> Query {
 }
 
 #[test]
-fn a_day_or_a_month_means_all_of_it() {
+fn a_day_or_month_literal_matches_the_whole_period() {
     let day = |field| moments(field, "2024-01-10", "2024-01-10T23:59:59.999Z");
     assert_eq!(
         parsed(&json!({ "term": { "_timestamp": "2024-01-10" } })),
@@ -51,7 +51,7 @@ fn a_day_or_a_month_means_all_of_it() {
 }
 
 #[test]
-fn digits_are_numbers_and_moments() {
+fn numeric_range_bounds_match_both_numbers_and_dates() {
     let range = |bounds: Value| parsed(&json!({ "range": { "when": bounds } }));
     let numbers = |from, to| Query::Range {
         field: path("when"),

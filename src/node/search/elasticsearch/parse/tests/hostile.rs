@@ -24,7 +24,7 @@ fn line(
 }
 
 #[test]
-fn depth_is_bounded() {
+fn query_depth_is_limited() {
     assert!(query(&nested(63), &mut ParseContext::at(NOW)).is_ok());
     assert!(refused(&nested(64)).contains("deeper than 64"));
     let parens = |count: usize| format!("{}a{}", "(".repeat(count), ")".repeat(count));
@@ -45,7 +45,7 @@ fn depth_is_bounded() {
 }
 
 #[test]
-fn clauses_are_bounded() {
+fn the_number_of_clauses_is_limited() {
     let clauses = |count: usize| {
         let all = json!({ "match_all": {} });
         json!({ "bool": { "should": vec![all; count] } })
@@ -66,7 +66,7 @@ fn size_is_bounded() {
 }
 
 #[test]
-fn expressions_that_explode_are_refused() {
+fn overly_complex_regular_expressions_are_rejected() {
     for pattern in [
         "(a{1000}){1000}",
         "((a{100}){100}){100}",
@@ -152,12 +152,12 @@ fn anything() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn any_text_is_a_query_or_an_error(text in any::<String>()) {
+    fn parsing_an_arbitrary_query_string_does_not_panic(text in any::<String>()) {
         drop(line(&text));
     }
 
     #[test]
-    fn any_soup_of_operators_is_a_query_or_an_error(
+    fn parsing_arbitrary_operator_sequences_does_not_panic(
         parts in prop::collection::vec(prop::sample::select(vec![
             "a", "x:", "(", ")", "[", "]", "{", "}", " ", "TO", "AND", "OR", "NOT", "&&", "||", "!",
             "+", "-", "\"", "/", "\\", "*", "?", "~", "^", "2", ">", "<", "=", "_exists_:", "é", "now",
@@ -167,14 +167,14 @@ proptest! {
     }
 
     #[test]
-    fn any_json_is_a_query_or_an_error(value in anything()) {
+    fn parsing_arbitrary_json_does_not_panic(value in anything()) {
         drop(query(&value, &mut ParseContext::at(NOW)));
         let params = search_params("").expect("no parameters are parameters");
         drop(search_request(&value, &params, NOW));
     }
 
     #[test]
-    fn any_bytes_are_parameters_or_an_error(line in any::<String>()) {
+    fn parsing_arbitrary_url_parameters_does_not_panic(line in any::<String>()) {
         if let Ok(params) = search_params(&line) {
             drop(search_request(&Value::Null, &params, NOW));
         }

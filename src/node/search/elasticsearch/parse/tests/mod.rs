@@ -76,7 +76,7 @@ fn boolean(must: Vec<Query>, should: Vec<Query>, must_not: Vec<Query>) -> Query 
 }
 
 #[test]
-fn fields_have_names_of_their_own() {
+fn field_names_resolve_to_paths_keywords_and_record_metadata() {
     let field = |name: &str| match parsed(&json!({ "exists": { "field": name } })) {
         Query::Exists { field } => field,
         other => panic!("{other:?}"),
@@ -106,7 +106,7 @@ fn fields_have_names_of_their_own() {
 }
 
 #[test]
-fn words_are_matched() {
+fn match_queries_are_parsed() {
     assert_eq!(
         parsed(&json!({ "match": { "message": "a b" } })),
         words(path("message"), "a b")
@@ -157,7 +157,7 @@ fn words_are_matched() {
 }
 
 #[test]
-fn values_are_compared() {
+fn term_queries_are_parsed() {
     assert_eq!(
         parsed(&json!({ "term": { "a": "x" } })),
         terms(path("a"), &[text("x")])
@@ -189,7 +189,7 @@ fn values_are_compared() {
 }
 
 #[test]
-fn ranges_round_as_they_are_meant() {
+fn date_range_bounds_round_according_to_their_operator() {
     let day = |day: i64| Scalar::Date(day * DAY);
     let range = |bounds: Value| parsed(&json!({ "range": { "_timestamp": bounds } }));
     let expected = |lower, upper| Query::Range {
@@ -233,7 +233,7 @@ fn ranges_round_as_they_are_meant() {
 }
 
 #[test]
-fn patterns_are_in_the_case_of_the_index() {
+fn prefixes_and_wildcards_are_lowercased_except_on_keyword_fields() {
     assert_eq!(
         parsed(&json!({ "prefix": { "a": "Ab" } })),
         Query::Prefix {
@@ -265,7 +265,7 @@ fn patterns_are_in_the_case_of_the_index() {
 }
 
 #[test]
-fn combinations_nest() {
+fn compound_queries_can_be_nested() {
     let all = json!({ "match_all": {} });
     let expected = |at_least| Query::Bool {
         must: vec![Query::All],
@@ -309,7 +309,7 @@ fn combinations_nest() {
 }
 
 #[test]
-fn ids_are_places() {
+fn an_id_is_parsed_as_partition_and_offset() {
     let one = parsed(&json!({ "ids": { "values": ["1-20", "nonsense", "1--2"] } }));
     let Query::Bool { filter, .. } = one else {
         panic!("{one:?}");
@@ -325,7 +325,7 @@ fn ids_are_places() {
 }
 
 #[test]
-fn a_line_is_read_as_lucene_reads_it() {
+fn a_query_string_follows_lucene_syntax() {
     let everywhere = |text: &str| word(Field::AllText, text);
     let (a, b, c) = (everywhere("a"), everywhere("b"), everywhere("c"));
     assert_eq!(line("a"), a);
@@ -382,7 +382,7 @@ fn a_line_is_read_as_lucene_reads_it() {
 }
 
 #[test]
-fn a_line_has_phrases_patterns_and_ranges() {
+fn a_query_string_supports_phrases_patterns_and_ranges() {
     let phrase = |slop| Query::Phrase {
         field: Field::AllText,
         text: String::from("a \"b"),
@@ -443,7 +443,7 @@ fn a_line_has_phrases_patterns_and_ranges() {
 }
 
 #[test]
-fn a_default_operator_and_fields_can_be_said() {
+fn a_query_string_accepts_a_default_operator_and_fields() {
     let asked = json!({ "query_string": { "query": "a b", "fields": ["x", "y"], "default_operator": "and" } });
     let best = |text| Query::Best(vec![word(path("x"), text), word(path("y"), text)]);
     assert_eq!(
@@ -502,7 +502,7 @@ const WRONG: &str = r#"
 "#;
 
 #[test]
-fn what_is_wrong_is_named() {
+fn the_error_for_an_invalid_query_names_the_cause() {
     for line in WRONG.lines().filter(|line| !line.is_empty()) {
         let (value, named) = line.split_once(" => ").unwrap();
         let reason = refused(&serde_json::from_str(value).unwrap());

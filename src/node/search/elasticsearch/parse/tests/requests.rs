@@ -28,7 +28,7 @@ fn reason(body: &Value, line: &str) -> String {
 }
 
 #[test]
-fn without_a_word_it_is_the_first_ten_of_all() {
+fn an_empty_request_defaults_to_match_all_with_ten_hits() {
     let request = request(&Value::Null, "");
     assert_eq!(request.search_query.query, Query::All);
     assert_eq!(
@@ -43,7 +43,7 @@ fn without_a_word_it_is_the_first_ten_of_all() {
 }
 
 #[test]
-fn parameters_win_over_the_body() {
+fn url_parameters_override_the_body() {
     let body = json!({ "size": 5, "from": 2, "sort": ["a"], "_source": false, "timeout": "1m", "track_total_hits": false });
     let quiet = request(&body, "");
     assert_eq!((quiet.from, quiet.size, quiet.search_query.top), (2, 5, 7));
@@ -73,7 +73,7 @@ fn parameters_win_over_the_body() {
 }
 
 #[test]
-fn the_order_by_score_is_the_usual_one() {
+fn descending_score_is_the_default_sort_order() {
     assert!(
         request(&json!({ "sort": "_score" }), "")
             .search_query
@@ -95,7 +95,7 @@ fn the_order_by_score_is_the_usual_one() {
 }
 
 #[test]
-fn a_highlight_marks_the_query() {
+fn highlighting_uses_the_search_query() {
     let body = json!({
         "query": { "match": { "a": "x" } },
         "highlight": { "pre_tags": ["<b>"], "post_tags": "</b>", "fragment_size": 20, "fields": { "a": {}, "*": {} } },
@@ -113,7 +113,7 @@ fn a_highlight_marks_the_query() {
 }
 
 #[test]
-fn aggregations_take_the_shape_of_the_index() {
+fn aggregations_are_normalized_for_tantivy() {
     let body = json!({ "aggs": { "days": {
         "date_histogram": { "field": "_timestamp", "calendar_interval": "day" },
         "aggregations": { "top": { "terms": { "field": "user.keyword", "size": 3 } } },
@@ -186,7 +186,7 @@ null => search_type=dfs_query_then_fetch => [search_type]
 "#;
 
 #[test]
-fn what_is_wrong_in_a_request_is_named() {
+fn the_error_for_an_invalid_request_names_the_cause() {
     for line in WRONG.lines().filter(|line| !line.is_empty()) {
         let parts: Vec<&str> = line.split(" => ").collect();
         let body = serde_json::from_str(parts[0]).unwrap();
@@ -211,7 +211,7 @@ fn aggregations_are_bounded() {
 }
 
 #[test]
-fn a_count_counts_all() {
+fn a_count_request_counts_hits_without_a_limit() {
     let search_query = count_request(&Value::Null, &count_params("q=a").unwrap(), NOW).unwrap();
     assert_eq!((search_query.top, search_query.count_to), (0, u64::MAX));
     assert!(matches!(search_query.query, Query::Match { .. }));

@@ -141,6 +141,7 @@ Exit codes:
 Example:
   chronik-dev up --nodes 3";
 
+/// Runs a subcommand, and returns its outcome or its failure.
 pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
     match command {
         Command::Up(args) => up::run(printer, &args),

@@ -108,7 +108,7 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// Measures the disk and creates the topic.
+    /// Measures the disk and creates the topic. Fails if the topic or the producer cannot be set up.
     pub async fn prepare(plan: BenchPlan) -> Result<Self, BenchError> {
         let load_average = crate::platform::load_average();
         let sync_times = measure_disk(plan.disk.clone()).await;
@@ -141,8 +141,8 @@ impl Bench {
         })
     }
 
-    /// Sends all records. If the returned future is dropped early, only [`Bench::clean_up`] may be
-    /// called afterwards.
+    /// Sends all records. If the returned future is dropped early, only [`Bench::clean_up`] may be called
+    /// afterwards. Fails if the warm-up fails, or the producer rejects a record.
     pub async fn run(
         &mut self,
         mut progress: impl FnMut(Progress),
@@ -182,6 +182,7 @@ impl Bench {
         Ok(())
     }
 
+    /// Deletes the benchmark's topic. Fails if no broker responds, or the deletion is rejected.
     pub async fn clean_up(self) -> Result<(), BenchError> {
         let deleted = delete(&self.plan.bootstrap, &self.topic).await?;
         deleted.map_err(|source| BenchError::Delete {
@@ -440,7 +441,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_are_acked_and_what_waits_is_batched() {
+    async fn all_records_are_acked_and_queued_records_are_batched() {
         let (_, report) = run(90, BatchingMode::Together).await;
         assert_eq!((report.messages, report.bytes), (1000, 100_000));
         assert_eq!((report.failed_attempts, report.given_up), (0, 0));
@@ -451,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_those_of_the_records() {
+    fn latency_percentiles_are_computed_per_record() {
         let mut run = BenchRun::start(&plan(1, BatchingMode::Together, &[], Path::new("")));
         for (records, millis) in [(90, 20), (9, 300), (1, 5000)] {
             let range = RecordRange {
@@ -476,7 +477,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_in_flight_visits_every_partition() {
+    async fn a_single_record_in_flight_rotates_through_all_partitions() {
         let (cluster, report) = run(1, BatchingMode::Together).await;
         assert_eq!(report.messages, 1000);
         assert!(cluster.batches().iter().all(|records| *records == 1));

@@ -64,6 +64,7 @@ pub enum Unmet {
 }
 
 impl Unmet {
+    /// An unmet condition, described by what was observed instead.
     pub fn observed(what: impl Display) -> Self {
         Self::Observed(what.to_string())
     }
@@ -116,7 +117,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_wait_that_fails_says_what_it_saw() {
+    async fn a_timeout_reports_the_last_status() {
         let within = Duration::from_millis(10);
         let waited = until_now("a leader is named", within, || {
             Err::<(), _>(unmet!("no leader"))

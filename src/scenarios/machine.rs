@@ -14,13 +14,15 @@ const BLOCK: [u8; 4096] = [0x5a; 4096];
 const SAMPLES: usize = 200;
 const BUDGET: Duration = Duration::from_millis(300);
 
-/// Median time of a 4 KiB overwrite with fdatasync, in a temporary file in `dir`. Blocks.
+/// Median time of a 4 KiB overwrite with fdatasync, in a temporary file in `dir`. Blocks. Fails if `dir`
+/// cannot be written.
 pub fn sync_p50(dir: &Path) -> io::Result<Duration> {
     let times = sync_times(dir)?;
     Ok(median(times).expect("one sample is always taken"))
 }
 
-/// Times of consecutive 4 KiB overwrites with fdatasync. Blocks for up to 0.3 s.
+/// Times of consecutive 4 KiB overwrites with fdatasync. Blocks for up to 0.3 s. Fails if `dir` cannot be
+/// written.
 pub fn sync_times(dir: &Path) -> io::Result<Vec<Duration>> {
     let file = unnamed_file(dir)?;
     file.write_all_at(&BLOCK, 0)?;
@@ -32,7 +34,7 @@ pub fn sync_times(dir: &Path) -> io::Result<Vec<Duration>> {
     Ok(samples)
 }
 
-/// The time of one 4 KiB overwrite with fdatasync. Blocks.
+/// The time of one 4 KiB overwrite with fdatasync. Blocks. Fails if the write or the sync fails.
 pub fn sync_once(file: &File) -> io::Result<Duration> {
     let begun = Instant::now();
     file.write_all_at(&BLOCK, 0)?;
@@ -46,7 +48,7 @@ pub fn median(mut times: Vec<Duration>) -> Option<Duration> {
     times.get(times.len() / 2).copied()
 }
 
-/// Creates a file and unlinks it at once, so that no file is left behind.
+/// Creates a file and unlinks it at once, so that no file is left behind. Fails if `dir` cannot be written.
 pub fn unnamed_file(dir: &Path) -> io::Result<File> {
     let name = format!(".chronik-sync-{}", uuid::Uuid::new_v4().simple());
     let path = dir.join(name);
@@ -64,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sync_takes_time_and_leaves_nothing_behind() {
+    fn measuring_sync_time_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
         assert!(sync_p50(dir.path()).unwrap() > Duration::ZERO);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);

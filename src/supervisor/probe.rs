@@ -83,7 +83,8 @@ async fn repeat<F: Future<Output = (NodeEvent, bool)>>(
     }
 }
 
-/// The Metadata response of the broker on `port` for these topics.
+/// The Metadata response of the broker on `port` for these topics. Fails if the broker does not respond in
+/// time.
 pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, CallError> {
     metadata_within(port, topics, ANSWER_TIMEOUT).await
 }
@@ -157,9 +158,9 @@ pub fn is_listening(port: u16) -> bool {
     }
 }
 
-/// Proves that the brokers of another engine have ended with their commands. A broker in another
-/// process group, such as one in a container, does not get the signal. `exited` returns the nodes whose
-/// commands have exited, with their Kafka ports.
+/// Proves that the brokers of another engine have ended with their commands. A broker in another process
+/// group, such as one in a container, does not get the signal. `exited` returns the nodes whose commands have
+/// exited, with their Kafka ports. Fails if a port is still open after [`CLOSE_TIMEOUT`].
 pub async fn wait_until_ports_close(
     cluster: &str,
     exited: impl Fn() -> BTreeMap<NodeId, u16>,
@@ -176,6 +177,7 @@ pub async fn wait_until_ports_close(
     Ok(())
 }
 
+/// The error for a broker that does not get the signals sent to its command.
 pub fn detached_broker(cluster: &str, message: String) -> ControlError {
     ControlError::new(ControlErrorCode::Precondition, message)
         .with_problem(cluster, Problem::DetachedBroker)

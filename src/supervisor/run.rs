@@ -40,8 +40,9 @@ fn system(doing: &'static str) -> impl FnOnce(io::Error) -> StartError {
 
 /// Runs a cluster until it is stopped. Must be called on the main thread.
 ///
-/// `listen` receives every event and runs until the last one. `launcher` completes when the
-/// launching process has exited and the cluster must stop.
+/// `listen` receives every event and runs until the last one. `launcher` completes when the launching process
+/// has exited and the cluster must stop. Fails if the runtime, the directory, the ports or the relays cannot
+/// be set up.
 pub fn supervise<L, W>(
     user_dirs: &UserDirs,
     spawner: Spawner,
@@ -70,6 +71,7 @@ where
     })
 }
 
+/// The async part of [`supervise`], which fails in the same cases.
 pub async fn run(
     user_dirs: &UserDirs,
     spawner: Spawner,

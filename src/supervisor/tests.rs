@@ -118,7 +118,7 @@ fn all_gone(events: &[ClusterEvent]) -> bool {
 }
 
 #[tokio::test]
-async fn a_node_that_dies_is_quoted_and_the_others_are_stopped() {
+async fn a_node_exit_during_startup_reports_its_log_and_stops_the_other_nodes() {
     let stage = Stage::new();
     let request = stage.request(AwaitedNodes::All, Duration::from_secs(20));
     let (ended, events) = stage.play(DYING, request).await;
@@ -140,7 +140,7 @@ async fn a_node_that_dies_is_quoted_and_the_others_are_stopped() {
 }
 
 #[tokio::test]
-async fn a_deadline_says_what_each_node_waited_for() {
+async fn a_startup_timeout_reports_what_each_node_waited_for() {
     let stage = Stage::new();
     let request = stage.request(AwaitedNodes::All, Duration::from_secs(2));
     let (ended, events) = stage.play(NEVER_READY, request).await;
@@ -197,7 +197,7 @@ async fn commands_reach_a_running_supervisor_and_down_ends_it() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_leave_is_killed_after_the_grace() {
+async fn a_node_that_does_not_stop_is_killed_after_the_grace_period() {
     let stage = Stage::new();
     let request = LaunchRequest {
         nodes: Some(1),
@@ -218,7 +218,7 @@ async fn a_node_that_does_not_leave_is_killed_after_the_grace() {
 }
 
 #[tokio::test]
-async fn who_cannot_wait_for_a_launched_supervisor_signals_it() {
+async fn a_hurried_stop_signals_the_supervisor() {
     let stage = Stage::new();
     let spawner = Spawner::of(stage.program(IGNORES_CLOSED_STDIN));
     let request = stage.request(AwaitedNodes::None, Duration::from_secs(20));
@@ -234,7 +234,7 @@ async fn who_cannot_wait_for_a_launched_supervisor_signals_it() {
 }
 
 #[tokio::test]
-async fn a_supervisor_that_was_killed_is_no_bug() {
+async fn a_killed_supervisor_is_reported_as_interrupted_and_a_crash_as_a_bug() {
     for (last, code) in [
         ("kill -KILL $$", ControlErrorCode::Interrupted),
         ("kill -SEGV $$", ControlErrorCode::Bug),

@@ -22,7 +22,7 @@ fn hints(envelope: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn nodes_that_are_down_and_a_cluster_that_is_stopped_are_told_apart() {
+fn errors_distinguish_down_nodes_from_a_stopped_cluster() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["topic", "create", "orders"]);
@@ -47,7 +47,7 @@ fn nodes_that_are_down_and_a_cluster_that_is_stopped_are_told_apart() {
 }
 
 #[test]
-fn what_a_running_cluster_does_not_take_is_told_with_what_gives_it() {
+fn options_that_a_running_cluster_ignores_get_a_hint_that_applies_them() {
     let user = User::new();
     user.up(&[]);
     let wish = ["up", "-d", "--set", "num.partitions=7", "--direct"];
@@ -71,7 +71,7 @@ fn what_a_running_cluster_does_not_take_is_told_with_what_gives_it() {
 }
 
 #[test]
-fn a_stored_cluster_whose_port_is_taken_is_told_how_to_get_it() {
+fn a_port_conflict_of_a_stored_cluster_gets_a_hint() {
     let user = User::new();
     let up = user.up(&["--nodes", "1"]);
     let base = up["nodes"][0]["ports"]["kafka"].to_string();
@@ -112,7 +112,7 @@ fn a_dry_run_looks_at_the_ports_and_starts_nothing() {
 }
 
 #[test]
-fn a_node_that_died_is_told_with_how_and_what_next() {
+fn a_dead_node_is_reported_with_its_exit_and_a_hint() {
     let user = User::new();
     let up = user.up(&[]);
     let pid = i32::try_from(up["nodes"][1]["pid"].as_i64().unwrap()).unwrap();
@@ -146,7 +146,7 @@ fn a_node_that_died_is_told_with_how_and_what_next() {
 }
 
 #[test]
-fn a_watch_off_a_terminal_is_one_picture_and_a_line_for_each_change() {
+fn watch_without_a_terminal_prints_the_status_once_and_a_line_per_change() {
     let user = User::new();
     user.up(&[]);
     let mut watch = user.spawn(&["status", "-w"]);
@@ -165,7 +165,7 @@ fn a_watch_off_a_terminal_is_one_picture_and_a_line_for_each_change() {
 }
 
 #[test]
-fn messages_that_are_too_large_together_are_sent_apart() {
+fn messages_too_large_for_one_batch_are_sent_separately() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let limit = ["--config", "max.message.bytes=1000"];
@@ -189,7 +189,7 @@ fn messages_that_are_too_large_together_are_sent_apart() {
 }
 
 #[test]
-fn a_line_that_is_too_long_does_not_take_those_before_it_along() {
+fn lines_before_an_oversized_line_are_still_produced() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["topic", "create", "lines", "--partitions", "3"]);
@@ -203,7 +203,7 @@ fn a_line_that_is_too_long_does_not_take_those_before_it_along() {
 }
 
 #[test]
-fn a_file_that_cannot_be_written_is_told_before_anything_runs() {
+fn an_unwritable_file_is_reported_before_the_run() {
     let user = User::new();
     let nowhere = user.path("nowhere/x.xml");
     let words = ["scenario", "all", "--junit", nowhere.to_str().unwrap()];
@@ -213,7 +213,7 @@ fn a_file_that_cannot_be_written_is_told_before_anything_runs() {
 }
 
 #[test]
-fn a_report_that_cannot_be_written_is_told_before_anything_runs() {
+fn an_unwritable_report_is_an_error_before_the_run() {
     let user = User::new();
     std::fs::write(user.path("file"), "").unwrap();
     let below_a_file = user.path("file/report");
@@ -229,7 +229,7 @@ fn a_report_that_cannot_be_written_is_told_before_anything_runs() {
 }
 
 #[test]
-fn the_only_running_cluster_is_used_unless_there_is_a_dev() {
+fn the_only_running_cluster_is_the_default_unless_dev_exists() {
     let user = User::new();
     user.up(&["--cluster", "orders"]);
     let said = |words: &[&str]| {
@@ -291,7 +291,7 @@ fn the_log_of_a_cluster_that_is_gone_is_found_and_removed() {
 }
 
 #[test]
-fn what_no_majority_changes_is_not_blamed_on_one() {
+fn a_rejected_internal_topic_deletion_is_not_reported_as_quorum_loss() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["topic", "create", "orders"]);

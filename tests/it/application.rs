@@ -57,7 +57,7 @@ fn faults_follow_each_other_and_the_last_one_kills_the_whole_command() {
     let faults = verdict["faults"].as_array().unwrap();
     let names: Vec<_> = faults
         .iter()
-        .map(|it| it["fault"].as_str().unwrap().split(' ').next().unwrap())
+        .map(|fault| fault["fault"].as_str().unwrap().split(' ').next().unwrap())
         .collect();
     assert_eq!(
         names,

@@ -184,7 +184,7 @@ fn every_command_is_in_the_help_and_in_every_shells_completions() {
 }
 
 #[test]
-fn errors_without_a_cluster_are_what_they_were() {
+fn errors_without_a_cluster_match_their_snapshot() {
     let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join("foreign")).unwrap();
     std::fs::write(home.path().join("foreign/letter.txt"), "dear").unwrap();
@@ -226,7 +226,7 @@ fn errors_without_a_cluster_are_what_they_were() {
 }
 
 #[test]
-fn errors_of_a_running_cluster_are_what_they_were() {
+fn errors_of_a_running_cluster_match_their_snapshot() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["topic", "create", "orders"]);
@@ -268,7 +268,7 @@ fn errors_of_a_running_cluster_are_what_they_were() {
 }
 
 #[test]
-fn envelopes_keep_their_keys() {
+fn json_envelopes_match_their_snapshots() {
     let user = User::new();
     let base = user.up(&[])["nodes"][0]["ports"]["kafka"].to_string();
     user.ok(&["down", "--wipe"]);

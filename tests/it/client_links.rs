@@ -42,20 +42,26 @@ fn results(response: &ProduceResponse) -> Vec<(&str, i16, i64)> {
     let results = response
         .responses
         .iter()
-        .map(|it| (it.name.as_str(), &it.partition_responses[0]));
+        .map(|topic| (topic.name.as_str(), &topic.partition_responses[0]));
     results
-        .map(|(topic, it)| (topic, it.error_code, it.base_offset))
+        .map(|(topic, result)| (topic, result.error_code, result.base_offset))
         .collect()
 }
 
 fn verdict(user: &User) -> (i32, Value) {
     let (code, envelope) = user.json(&["verdict", "--settle", "0s"]);
     let findings = envelope["data"]["findings"].as_array().unwrap();
-    (code, findings.iter().map(|it| it["kind"].clone()).collect())
+    (
+        code,
+        findings
+            .iter()
+            .map(|finding| finding["kind"].clone())
+            .collect(),
+    )
 }
 
 #[tokio::test]
-async fn errors_keep_the_order_of_requests_and_spare_other_topics() {
+async fn injected_errors_keep_request_order_and_spare_other_topics() {
     let (user, relay) = cluster();
     data(
         &user,
@@ -68,8 +74,8 @@ async fn errors_keep_the_order_of_requests_and_spare_other_topics() {
     let connection = Connection::open(relay, WITHIN).await.unwrap();
     let mut both = produce("a");
     both.topic_data.extend(produce("b").topic_data);
-    let pending =
-        [produce("b"), produce("a"), both, produce("a")].map(|it| connection.try_send(it).unwrap());
+    let pending = [produce("b"), produce("a"), both, produce("a")]
+        .map(|request| connection.try_send(request).unwrap());
     let responses = futures::future::try_join_all(pending).await.unwrap();
     let all: Vec<_> = responses.iter().flat_map(results).collect();
     assert_eq!(
@@ -236,7 +242,10 @@ async fn each_listener_names_its_own_address() {
             .await
             .unwrap();
         assert_eq!(
-            view.brokers.iter().map(|it| &*it.host).collect::<Vec<_>>(),
+            view.brokers
+                .iter()
+                .map(|broker| &*broker.host)
+                .collect::<Vec<_>>(),
             [host; 3]
         );
         data(&user, &format!("topic create {host} --bootstrap {address}"));

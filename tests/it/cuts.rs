@@ -232,13 +232,13 @@ async fn a_topic_is_created_while_a_node_is_paused() {
 }
 
 #[tokio::test]
-async fn a_pause_that_deposes_nobody_is_not_waited_for() {
+async fn a_pause_too_short_for_an_election_does_not_block_the_command() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     goes_on(&cluster, "pause leader --for 150ms").await;
 }
 
 #[tokio::test]
-async fn a_partition_without_a_leader_is_named() {
+async fn a_partition_without_a_leader_is_reported() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let topic = NewTopic {
         name: "lone".to_owned(),
@@ -253,7 +253,7 @@ async fn a_partition_without_a_leader_is_named() {
         let found = cluster.status().await.leaderless_partitions;
         let names = found
             .iter()
-            .any(|it| it.topic == "lone" && it.replicas == [leader]);
+            .any(|replica| replica.topic == "lone" && replica.replicas == [leader]);
         names.then_some(()).ok_or_else(|| format!("{found:?}"))
     })
     .await;
@@ -271,7 +271,7 @@ async fn a_partition_without_a_leader_is_named() {
 }
 
 #[tokio::test]
-async fn the_only_replica_takes_no_record_while_its_topic_could_be_deleted_without_it() {
+async fn the_only_replica_accepts_no_record_while_its_topic_could_be_deleted_without_it() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster
         .run("topic create orders --partitions 1 --replication-factor 1")

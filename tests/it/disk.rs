@@ -27,7 +27,7 @@ async fn status_of(cluster: &Cluster, node: NodeId) -> NodeStatus {
 /// The leader's disk quota is used up under load. Other nodes become leaders, and the node takes no
 /// records until the quota is removed.
 #[tokio::test]
-async fn a_full_node_lives_on_and_recovers() {
+async fn a_node_with_a_full_disk_keeps_running_and_recovers() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     let full = cluster.leader("orders", 0).await;
@@ -67,7 +67,7 @@ async fn a_full_node_lives_on_and_recovers() {
 /// Every segment read takes 300 ms, which is longer than the timeout that marks a peer as down.
 #[cfg(feature = "planted-bugs")]
 #[tokio::test]
-async fn a_cold_read_deposes_nobody() {
+async fn a_cold_read_causes_no_leader_change() {
     use chronik_dev::client::Connection;
     use chronik_dev::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 

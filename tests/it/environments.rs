@@ -63,7 +63,7 @@ fn a_stored_command_that_others_may_have_changed_is_not_run() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_is_named() {
+fn a_directory_that_cannot_be_written_is_reported() {
     let user = User::new();
     for variable in ["TMPDIR", "XDG_DATA_HOME"] {
         for words in [&["run", "--", "true"][..], &["scenario", "clean-startup"]] {
@@ -217,7 +217,7 @@ fn in_container(user: &User, script: &str) -> Option<String> {
 }
 
 #[test]
-fn a_small_temporary_directory_is_named() {
+fn a_small_temporary_directory_is_reported() {
     let script = "mount -t tmpfs -o size=64m none $TMPDIR && chronik-dev run -- true";
     let user = User::new();
     if let Some(said) = in_container(&user, script) {
@@ -230,7 +230,7 @@ fn a_small_temporary_directory_is_named() {
 }
 
 #[test]
-fn as_process_one_run_reaps_orphans_and_returns_the_exit_code() {
+fn as_pid_1_run_reaps_orphans_and_returns_the_exit_code() {
     let orphan = "pid=$(true & echo $!); while kill -0 $pid; do sleep 0.01; done; exit 42";
     let script = format!("exec chronik-dev run --nodes 1 -- timeout 20 sh -c '{orphan}'");
     if let Some(said) = in_container(&User::new(), &script) {
@@ -239,7 +239,7 @@ fn as_process_one_run_reaps_orphans_and_returns_the_exit_code() {
 }
 
 #[test]
-fn a_temporary_directory_that_is_not_utf_8_is_named() {
+fn a_temporary_directory_that_is_not_utf_8_is_reported() {
     let script = r#"TMPDIR="$TMPDIR/$(printf '\377')" chronik-dev run -- true"#;
     let said = describe_output(&User::new().shell(script).output().unwrap());
     assert!(

@@ -51,7 +51,7 @@ async fn start(cluster: &Cluster, node: NodeId) {
 }
 
 #[tokio::test]
-async fn killed_leaders_lose_and_double_nothing() {
+async fn killing_leaders_loses_and_duplicates_no_record() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     for round in 0..KILLS {
@@ -86,7 +86,7 @@ async fn a_killed_leader_rejoins_under_load() {
 }
 
 #[tokio::test]
-async fn a_stopped_leader_hands_over_first() {
+async fn a_stopping_leader_transfers_leadership_first() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     for round in 0..STOPS {
@@ -141,7 +141,7 @@ async fn a_paused_leader_acks_nothing_stale_when_it_wakes() {
 /// the new leader gets later batches with a sequence gap and returns a retriable error. If no batch
 /// was rejected, a gap means that records were lost.
 #[tokio::test]
-async fn a_gap_that_a_change_of_leaders_made_is_tried_again() {
+async fn a_sequence_gap_after_a_leader_change_is_retriable() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let put = async |node: NodeId, sequence: i32| {
@@ -185,7 +185,7 @@ async fn a_paused_leader_rejects_no_sequence_that_fits_the_new_leader() {
 /// A leader is replaced while it is paused, and its link to the new leader is cut. After it
 /// resumes, the third node sends it the new leader.
 #[tokio::test]
-async fn a_third_node_tells_who_leads_now() {
+async fn a_deposed_leader_learns_the_new_leader_from_a_third_node() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let old = cluster.leader("orders", 0).await;
@@ -238,7 +238,7 @@ async fn a_restarted_follower_learns_what_is_committed_in_idle_partitions() {
                 status
                     .partitions
                     .iter()
-                    .any(|it| it.partition == *partition && it.high_watermark == 1)
+                    .any(|replica| replica.partition == *partition && replica.high_watermark == 1)
             };
             let late = written.iter().find(|partition| !has_record(partition));
             late.map_or(Ok(()), |partition| {

@@ -64,7 +64,7 @@ fn places(from: u64, to: u64) -> BTreeSet<Place> {
 }
 
 #[test]
-fn members_share_take_over_and_go_on_where_the_group_was() {
+fn members_share_partitions_and_resume_at_committed_offsets_after_a_rebalance() {
     let user = User::new();
     user.up(&["--set", "group.initial.rebalance.delay.ms=0"]);
     let partitions = PARTITIONS.to_string();
@@ -112,7 +112,7 @@ fn members_share_take_over_and_go_on_where_the_group_was() {
 }
 
 #[test]
-fn a_group_survives_its_coordinator() {
+fn a_group_survives_the_loss_of_its_coordinator() {
     let user = User::new();
     user.up(&["--set", "group.initial.rebalance.delay.ms=0"]);
     user.ok(&[
@@ -138,7 +138,7 @@ fn a_group_survives_its_coordinator() {
 }
 
 #[test]
-fn offsets_of_a_deleted_topic_are_not_those_of_its_successor() {
+fn a_recreated_topic_does_not_inherit_committed_offsets() {
     let user = User::new();
     // The only coordinator is down while the topic is deleted and created again. It learns about
     // both when it loads the group.

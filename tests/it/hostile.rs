@@ -100,7 +100,7 @@ async fn hurt_nobody(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn strangers_on_the_kafka_port_are_turned_away() {
+async fn invalid_traffic_on_the_kafka_port_is_rejected() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let orders = Loaded::create(&cluster, "orders", 3).await;
     let mut orders = orders.by(&HEALTHY);
@@ -134,7 +134,7 @@ async fn strangers_on_the_kafka_port_are_turned_away() {
 }
 
 #[tokio::test]
-async fn strangers_on_the_peer_port_are_turned_away() {
+async fn invalid_traffic_on_the_peer_port_is_rejected() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let orders = Loaded::create(&cluster, "orders", 3).await;
     let mut orders = orders.by(&HEALTHY);
@@ -159,7 +159,7 @@ async fn strangers_on_the_peer_port_are_turned_away() {
 }
 
 #[tokio::test]
-async fn only_this_machine_reads_metrics() {
+async fn metrics_are_served_only_to_localhost() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let get = |path: &str, headers: &str| {
         format!("GET {path} HTTP/1.1\r\n{headers}Connection: close\r\n\r\n").into_bytes()

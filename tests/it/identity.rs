@@ -274,7 +274,7 @@ fn a_topic_is_not_deleted_in_the_only_running_cluster_unless_that_is_named() {
 }
 
 #[test]
-fn a_file_of_the_finder_does_not_block_a_new_cluster() {
+fn a_macos_finder_file_does_not_block_a_new_cluster() {
     let user = User::new();
     std::fs::create_dir_all(user.cluster()).unwrap();
     std::fs::write(user.cluster().join(".DS_Store"), "").unwrap();

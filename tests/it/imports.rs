@@ -203,7 +203,7 @@ fn an_upward_import_within_a_folder_is_reported() {
 }
 
 #[test]
-fn only_platform_knows_the_operating_system() {
+fn only_the_platform_module_has_os_specific_code() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut files = Vec::new();
     sources(&root, &mut files);

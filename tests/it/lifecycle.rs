@@ -22,7 +22,7 @@ fn sigkill(pid: &Value) {
 }
 
 #[test]
-fn a_cluster_lives_through_the_death_of_its_leader() {
+fn a_cluster_survives_a_leader_kill() {
     let user = User::new();
     let up = user.up(&[]);
     assert_eq!(up["state"], "ready");
@@ -55,7 +55,7 @@ fn a_cluster_lives_through_the_death_of_its_leader() {
 }
 
 #[tokio::test]
-async fn a_pause_ends_with_its_time_although_the_node_has_died() {
+async fn a_timed_pause_expires_even_if_the_node_has_died() {
     let user = User::new();
     let up = user.up(&[]);
     user.ok(&["pause", "2", "--for", "1s"]);
@@ -70,7 +70,7 @@ async fn a_pause_ends_with_its_time_although_the_node_has_died() {
 }
 
 #[test]
-fn nobody_outlives_a_killed_supervisor_and_the_next_up_works() {
+fn no_node_outlives_a_killed_supervisor_and_the_next_up_works() {
     let user = User::new();
     let up = user.up(&[]);
     user.ok(&["pause", "follower"]);
@@ -104,7 +104,7 @@ fn up_works_right_after_each_kill_of_the_supervisor() {
 }
 
 #[test]
-fn the_foreground_prints_one_stable_line_and_dies_with_its_nodes() {
+fn foreground_up_prints_the_ready_line_and_killing_it_ends_the_nodes() {
     let user = User::new();
     let base = base();
     let mut up = user.spawn(&["up", "--port-base", &base]);
@@ -143,7 +143,7 @@ fn a_node_that_is_run_by_hand_is_a_member_like_any_other() {
 }
 
 #[test]
-fn a_supervisor_killed_in_the_middle_of_a_start_leaves_nobody() {
+fn a_supervisor_killed_during_startup_leaves_no_process() {
     let user = User::new();
     let mut up = user.spawn(&["up", "-v", "--port-base", &base()]);
     let spawned = |line: &std::io::Result<String>| line.as_ref().unwrap().contains("spawned");
@@ -155,7 +155,7 @@ fn a_supervisor_killed_in_the_middle_of_a_start_leaves_nobody() {
 }
 
 #[test]
-fn a_launcher_killed_in_the_middle_of_a_start_takes_its_cluster_along() {
+fn killing_the_launcher_during_startup_stops_the_cluster() {
     let user = User::new();
     let mut up = user.spawn(&["up", "-d", "-v", "--port-base", &base()]);
     let spawned = |line: &std::io::Result<String>| line.as_ref().unwrap().contains("spawned");
@@ -171,7 +171,7 @@ fn a_launcher_killed_in_the_middle_of_a_start_takes_its_cluster_along() {
 }
 
 #[test]
-fn one_ctrl_c_stops_everybody_gracefully() {
+fn one_ctrl_c_stops_all_nodes_gracefully() {
     let user = User::new();
     let mut up = user.spawn(&["up", "--port-base", &base()]);
     up.ready();
@@ -198,7 +198,7 @@ fn one_ctrl_c_stops_everybody_gracefully() {
 }
 
 #[test]
-fn a_second_up_of_the_same_name_finds_the_first() {
+fn a_second_up_attaches_to_the_running_cluster() {
     let user = User::new();
     let up = user.up(&[]);
     let second = user.data(&["up"]);
@@ -217,7 +217,7 @@ fn a_second_up_of_the_same_name_finds_the_first() {
 }
 
 #[test]
-fn a_taken_port_is_named_with_its_holder() {
+fn a_taken_port_is_reported_with_its_holder() {
     let user = User::new();
     let holder = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = holder.local_addr().unwrap().port();
@@ -237,7 +237,7 @@ fn a_taken_port_is_named_with_its_holder() {
 }
 
 #[test]
-fn a_start_that_cannot_succeed_names_its_cause_and_leaves_nobody() {
+fn a_failed_start_reports_its_cause_and_leaves_no_process() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["down"]);
@@ -269,7 +269,7 @@ fn a_start_that_takes_too_long_says_what_it_waited_for() {
 /// A detached cluster must not hold locks or pipes of the shell that ran `up -d`.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_detached_cluster_keeps_no_file_of_its_launcher() {
+fn a_detached_cluster_inherits_no_file_descriptor_of_its_launcher() {
     let user = User::new();
     let file = tempfile::NamedTempFile::new().unwrap();
     fcntl(file.as_file(), FcntlArg::F_SETFD(FdFlag::empty())).unwrap();
@@ -350,7 +350,7 @@ fn run_gives_a_command_a_cluster_and_returns_its_code() {
 }
 
 #[test]
-fn what_a_killed_supervisor_of_an_ephemeral_cluster_left_is_swept() {
+fn an_ephemeral_cluster_is_removed_after_its_supervisor_is_killed() {
     let user = User::new();
     let up = user.up(&["--ephemeral", "--nodes", "1"]);
     let directory = std::path::PathBuf::from(up["directory"].as_str().unwrap());
@@ -386,7 +386,7 @@ fn links_are_broken_and_healed() {
 }
 
 #[test]
-fn a_usage_error_has_an_envelope_too() {
+fn a_usage_error_has_a_json_envelope() {
     let user = User::new();
     let (code, envelope) = user.json(&["kill", "nobody"]);
     assert_eq!(code, 2);

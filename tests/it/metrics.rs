@@ -90,7 +90,7 @@ async fn of(cluster: &Cluster, nodes: &[NodeId]) -> Vec<Samples> {
 }
 
 #[tokio::test]
-async fn a_killed_leader_moves_the_counters_of_the_survivors() {
+async fn a_leader_kill_changes_the_counters_of_the_other_nodes() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
@@ -165,7 +165,7 @@ async fn the_digest_tells_who_is_silent(cluster: &Cluster, killed: NodeId) {
 }
 
 #[tokio::test]
-async fn both_formats_have_the_same_samples_and_the_dashboard_asks_for_nothing_else() {
+async fn both_formats_have_the_same_samples_and_cover_the_dashboard_queries() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let mut served = BTreeSet::new();

@@ -61,17 +61,17 @@ async fn one_edge(a: NodeId, b: NodeId) {
 }
 
 #[tokio::test]
-async fn the_edge_1_2_moves_each_leader_at_most_once() {
+async fn cutting_link_1_2_moves_each_leader_at_most_once() {
     Box::pin(one_edge(NodeId(1), NodeId(2))).await;
 }
 
 #[tokio::test]
-async fn the_edge_1_3_moves_each_leader_at_most_once() {
+async fn cutting_link_1_3_moves_each_leader_at_most_once() {
     Box::pin(one_edge(NodeId(1), NodeId(3))).await;
 }
 
 #[tokio::test]
-async fn the_edge_2_3_moves_each_leader_at_most_once() {
+async fn cutting_link_2_3_moves_each_leader_at_most_once() {
     Box::pin(one_edge(NodeId(2), NodeId(3))).await;
 }
 
@@ -101,7 +101,7 @@ async fn a_follower_behind_a_slow_link_stays_in_sync() {
 }
 
 #[tokio::test]
-async fn a_leader_alone_acks_nothing_while_the_majority_serves() {
+async fn an_isolated_leader_acks_nothing_while_the_majority_serves() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let recorder = orders.recorder();

@@ -120,7 +120,7 @@ fn broken(envelope: &Value) -> BTreeSet<&str> {
     let anomalies = scenarios.filter_map(|one| one["anomalies"].as_array());
     let invariants = anomalies
         .flatten()
-        .filter_map(|it| it["invariant"].as_str());
+        .filter_map(|violation| violation["invariant"].as_str());
     invariants.collect()
 }
 
@@ -170,7 +170,7 @@ fn each_bug_is_caught_by_its_scenario_for_the_invariant_that_it_breaks() {
 }
 
 #[test]
-fn without_a_bug_nobody_is_accused() {
+fn no_scenario_fails_without_a_planted_bug() {
     let names = listed();
     let mut words = vec!["scenario", "--seed", "1"];
     words.extend(names.iter().map(String::as_str));
@@ -180,7 +180,7 @@ fn without_a_bug_nobody_is_accused() {
 }
 
 #[test]
-fn all_together_never_pass_with_a_bug() {
+fn scenario_all_fails_with_a_planted_bug() {
     for bug in THROUGH_ALL {
         let set = format!("bug={bug}");
         let words = ["scenario", "all", "--seed", "1", "--set", &set];
@@ -205,7 +205,7 @@ fn a_failed_check_before_the_fault_does_not_hide_a_missing_failover() {
 }
 
 #[test]
-fn each_bug_and_each_scenario_has_its_row() {
+fn the_bug_table_covers_every_bug_and_scenario() {
     let bugs: BTreeSet<String> = TABLE.iter().map(|row| row.0.to_owned()).collect();
     assert_eq!(bugs, BTreeSet::from_iter(Bug::names()));
     let scenarios: BTreeSet<String> = TABLE.iter().map(|row| row.1.to_owned()).collect();

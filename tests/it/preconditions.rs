@@ -16,7 +16,7 @@ fn squat(above_base: u16) -> (TcpListener, u16) {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_named_with_its_service_and_holder() {
+async fn a_taken_port_is_reported_with_its_service_and_holder() {
     for (above, service) in [(0, "kafka"), (101, "raft"), (202, "metrics")] {
         let (_listener, base) = squat(above);
         let user = User::new();

@@ -34,7 +34,10 @@ async fn has_moved(cluster: &Cluster, replicas: &[NodeId]) {
         }
         for node in NODES {
             let status = cluster.node_status(node).await?;
-            let has = status.partitions.iter().any(|it| it.topic == ORDERS.0);
+            let has = status
+                .partitions
+                .iter()
+                .any(|replica| replica.topic == ORDERS.0);
             // The third copy of a partition with two replicas is on the remaining node.
             if has != (replicas.len() == 2 || replicas.contains(&node)) {
                 return Err(format!("{node} has a replica: {has}"));
@@ -116,7 +119,10 @@ async fn replicas_move_under_load() {
     cluster.run("start all").await;
     cluster.in_sync(ORDERS.0).await;
     let log = consume::all(&cluster, ORDERS.0, ORDERS.1).await;
-    let mut stored: Vec<_> = log.iter().filter_map(|it| it.value.as_deref()).collect();
+    let mut stored: Vec<_> = log
+        .iter()
+        .filter_map(|record| record.value.as_deref())
+        .collect();
     // A record that is stored although its request failed is sent again.
     stored.dedup();
     assert!(acked.len() > 100, "only {} records", acked.len());
@@ -140,7 +146,7 @@ async fn moved_to(replicas: &[NodeId]) -> Cluster {
 }
 
 #[tokio::test]
-async fn a_move_to_a_node_that_is_down_can_be_cancelled_once() {
+async fn a_move_to_a_node_that_is_down_can_be_canceled_once() {
     let [one, two, three] = NODES;
     let cluster = moved_to(&[one, two]).await;
     cluster.run("kill 3").await;

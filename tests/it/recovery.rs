@@ -37,7 +37,7 @@ async fn disk_lost_while_another_was_behind(cluster: &Cluster) -> (NodeId, NodeI
 }
 
 #[tokio::test]
-async fn a_lost_disk_does_not_vote_away_what_was_acked() {
+async fn a_node_with_a_lost_disk_elects_no_leader_that_lacks_acked_records() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let (leader, wiped, behind) = disk_lost_while_another_was_behind(&cluster).await;
     cluster.run("start all").await;
@@ -95,7 +95,7 @@ fn two_nodes_serve_again_after_one_lost_its_disk() {
 }
 
 #[test]
-fn a_log_without_other_replicas_keeps_what_lies_before_the_damage() {
+fn a_sole_replica_keeps_the_records_before_the_damage() {
     let user = User::new();
     let up = user.up(&["--nodes", "1"]);
     let data = PathBuf::from(up["nodes"][0]["data_dir"].as_str().unwrap());
@@ -118,7 +118,7 @@ fn a_log_without_other_replicas_keeps_what_lies_before_the_damage() {
 }
 
 #[test]
-fn a_majority_of_lost_disks_is_named_and_given_up_on_request() {
+fn disk_loss_on_a_majority_is_reported_and_accepted_on_request() {
     let user = User::new();
     let up = user.up(&[]);
     user.ok(&["topic", "create", "orders", "--partitions", "1"]);
@@ -146,7 +146,7 @@ fn a_majority_of_lost_disks_is_named_and_given_up_on_request() {
 }
 
 #[test]
-fn a_node_whose_data_is_given_up_is_filled_again() {
+fn a_node_whose_data_is_discarded_catches_up_again() {
     let user = User::new();
     let up = user.up(&["--nodes", "2"]);
     let data = PathBuf::from(up["nodes"][0]["data_dir"].as_str().unwrap());

@@ -22,7 +22,7 @@ async fn error_of_fetch(connection: &Connection, offset: i64) -> Option<i16> {
 }
 
 #[tokio::test]
-async fn an_isolated_leader_names_no_end_and_calls_no_offset_out_of_range() {
+async fn an_isolated_leader_returns_neither_a_log_end_nor_offset_out_of_range() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let old = cluster.leader("orders", 0).await;

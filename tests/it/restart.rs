@@ -52,7 +52,11 @@ async fn picture_of(cluster: &Cluster, node: NodeId) -> Result<Picture, String> 
     let (mut configs, mut committed) = (Vec::new(), Vec::new());
     for topic in view.topics.iter().filter(|topic| !topic.internal) {
         configs.push(admin.topic_configs(&topic.name).await.map_err(words)?);
-        let partitions: Vec<u32> = topic.partitions.iter().map(|it| it.index).collect();
+        let partitions: Vec<u32> = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.index)
+            .collect();
         let found = offsets::committed(coordinator, GROUP, &topic.name, &partitions).await;
         committed.push(found.map_err(words)?);
     }
@@ -126,7 +130,7 @@ fn is_furnished(before: &Picture, after: &Picture) {
 }
 
 #[tokio::test]
-async fn all_killed_at_once_lose_nothing() {
+async fn killing_all_nodes_at_once_loses_no_record() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     furnish(&cluster).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
@@ -146,7 +150,7 @@ async fn all_killed_at_once_lose_nothing() {
 }
 
 #[tokio::test]
-async fn down_and_up_lose_nothing() {
+async fn down_and_up_lose_no_record() {
     let cluster = Cluster::up(Data::Kept).await;
     furnish(&cluster).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
@@ -163,7 +167,7 @@ async fn down_and_up_lose_nothing() {
 }
 
 #[tokio::test]
-async fn two_of_three_start_without_the_third() {
+async fn two_of_three_nodes_start_without_the_third() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     orders.for_a_moment().await;
@@ -181,7 +185,7 @@ async fn two_of_three_start_without_the_third() {
 }
 
 #[tokio::test]
-async fn a_wiped_node_is_filled_again() {
+async fn a_wiped_node_catches_up_again() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     orders.for_a_moment().await;
@@ -222,7 +226,7 @@ async fn a_topic_that_is_deleted_while_a_node_is_down_leaves_no_files_there() {
 
 /// All groups elect a leader at the same time, and none may starve the others.
 #[tokio::test]
-async fn hundreds_of_partitions_are_led_again() {
+async fn hundreds_of_partitions_get_leaders_after_a_restart() {
     const TOPICS: [&str; 4] = ["north", "east", "south", "west"];
     let cluster = Cluster::up(Data::Kept).await;
     for name in TOPICS {

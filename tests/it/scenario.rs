@@ -42,7 +42,7 @@ fn lawful(user: &User, words: &[&str]) -> Vec<Value> {
 
 #[test]
 #[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn a_clean_start_and_a_failover_pass_with_sound_counts() {
+fn clean_startup_and_failover_pass_with_consistent_counts() {
     let user = User::new();
     let report = user.path("report");
     let report = report.to_str().unwrap();
@@ -78,7 +78,7 @@ fn a_clean_start_and_a_failover_pass_with_sound_counts() {
 
 #[test]
 #[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn five_nodes_are_judged_as_three_are() {
+fn scenarios_also_work_on_five_nodes() {
     let user = User::new();
     let names = ["node-failure-recovery", "network-partition", "quorum-loss"];
     let ran = lawful(&user, &[&names[..], &["--nodes", "5"]].concat());
@@ -87,7 +87,7 @@ fn five_nodes_are_judged_as_three_are() {
 
 #[test]
 #[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn a_running_cluster_is_left_healed_and_without_a_trace() {
+fn a_scenario_heals_and_cleans_up_a_running_cluster() {
     let user = User::new();
     user.up(&[]);
     lawful(&user, &["network-partition", "--cluster", "dev"]);
@@ -125,7 +125,7 @@ fn a_failover_fails_if_no_commit_is_accepted() {
 }
 
 #[test]
-fn a_failover_fails_if_producers_stand_still_after_the_node_has_returned() {
+fn a_failover_fails_if_producers_stall_after_the_node_has_returned() {
     let user = User::new();
     user.up(&["--client-links"]);
     let words = [
@@ -158,7 +158,7 @@ fn a_failover_fails_if_producers_stand_still_after_the_node_has_returned() {
 }
 
 #[test]
-fn ctrl_c_ends_a_scenario_in_order() {
+fn ctrl_c_stops_a_scenario_cleanly() {
     let user = User::new();
     let mut running = user.spawn(&["scenario", "pause-leader", "--json"]);
     let sleeping = |line: &std::io::Result<String>| line.as_ref().unwrap().contains("paused");
@@ -250,7 +250,7 @@ async fn is_killed_on_a_running_cluster_in(scenario: &str, step: &str) {
 }
 
 #[tokio::test]
-async fn a_running_cluster_is_mended_when_its_scenario_is_killed() {
+async fn a_running_cluster_is_healed_when_its_scenario_is_killed() {
     is_killed_on_a_running_cluster_in("network-partition", "load on the majority").await;
     is_killed_on_a_running_cluster_in("pause-leader", "load while it is paused").await;
     is_killed_on_a_running_cluster_in("quorum-loss", "writing without a quorum").await;
@@ -279,7 +279,7 @@ fn nodes_of(user: &User) -> Vec<i32> {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_scenario_arguments_are_rejected() {
     let user = User::new();
     let code = |words: &[&str]| user.run(&[&["scenario"], words].concat()).status.code();
     assert_eq!(code(&[]), Some(2));

@@ -106,7 +106,7 @@ async fn all_found(addr: SocketAddr) -> Value {
 }
 
 #[tokio::test]
-async fn every_node_finds_everything() {
+async fn every_node_finds_all_records() {
     let cluster = orders().await;
     let expected: BTreeSet<String> = (0..PARTITIONS)
         .flat_map(|partition| (0..EACH).map(move |offset| format!("{partition}-{offset}")))
@@ -231,7 +231,7 @@ async fn told_by_one_node(addr: SocketAddr) {
 }
 
 #[tokio::test]
-async fn a_young_document_is_known_at_once_and_as_it_was_produced() {
+async fn a_new_document_is_mapped_at_once_and_returned_unchanged() {
     let cluster = orders().await;
     all_found(cluster.search(NODES[0])).await;
     let own = r#"{"z": -943305.0469559873, "a": 123456789012345678901234567890, "n": 1.0}"#;
@@ -267,12 +267,12 @@ async fn a_young_document_is_known_at_once_and_as_it_was_produced() {
 }
 
 #[tokio::test]
-async fn a_dead_leader_takes_nothing_with_it() {
+async fn search_finds_all_records_after_a_leader_kill() {
     without_a_leader("kill").await;
 }
 
 #[tokio::test]
-async fn a_paused_leader_is_not_waited_for() {
+async fn search_does_not_wait_for_a_paused_leader() {
     without_a_leader("pause").await;
 }
 
@@ -322,7 +322,7 @@ async fn nothing_found(cluster: &Cluster, node: NodeId) -> Value {
 
 /// A leader without a majority may have outdated data, because it cannot know about a new leader.
 #[tokio::test]
-async fn who_hears_no_majority_answers_for_nothing() {
+async fn a_node_without_a_majority_rejects_searches() {
     let cluster = orders().await;
     let survivor = cluster.leader(TOPIC, 0).await;
     all_found(cluster.search(survivor)).await;
@@ -336,7 +336,7 @@ async fn who_hears_no_majority_answers_for_nothing() {
 }
 
 #[tokio::test]
-async fn a_leader_that_is_cut_off_is_not_asked_and_not_ready() {
+async fn an_isolated_leader_is_not_queried_and_not_ready() {
     let cluster = orders().await;
     let lonely = cluster.leader(TOPIC, 0).await;
     all_found(cluster.search(lonely)).await;
@@ -356,7 +356,7 @@ async fn a_leader_that_is_cut_off_is_not_asked_and_not_ready() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_answered_is_refused_in_words() {
+async fn an_invalid_search_is_rejected_with_a_reason() {
     let cluster = orders().await;
     cluster.create_topic("plain", 1).await;
     let addr = cluster.search(NODES[1]);
@@ -421,7 +421,7 @@ async fn refused(addr: SocketAddr) {
 
 /// Aggregations that need too much memory are rejected, and do not delay records.
 #[tokio::test]
-async fn giant_aggregations_are_refused_while_records_go_on() {
+async fn oversized_aggregations_are_rejected_while_produce_continues() {
     let cluster = orders().await;
     let addr = cluster.search(NODES[0]);
     all_found(addr).await;

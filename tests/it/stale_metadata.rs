@@ -68,7 +68,7 @@ impl StaleNode {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_takes_no_record_behind_a_cut_or_reset_link() {
+async fn a_deleted_topic_accepts_no_record_behind_a_cut_or_reset_link() {
     for fault in ["cut", "reset"] {
         let stale = StaleNode::after(fault).await;
         assert_eq!(stale.delete_within(2 * SOON).await, 0);
@@ -77,7 +77,7 @@ async fn a_deleted_topic_takes_no_record_behind_a_cut_or_reset_link() {
 }
 
 #[tokio::test]
-async fn a_topic_that_a_second_deletion_calls_unknown_takes_no_record() {
+async fn a_topic_that_a_second_deletion_calls_unknown_accepts_no_record() {
     let stale = StaleNode::after("cut").await;
     stale.delete_within(Duration::ZERO).await;
     assert_eq!(stale.delete_within(SOON).await, UNKNOWN_TOPIC);
@@ -85,7 +85,7 @@ async fn a_topic_that_a_second_deletion_calls_unknown_takes_no_record() {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_takes_no_record_after_its_name_was_used_again() {
+async fn a_deleted_topic_accepts_no_record_after_its_name_was_used_again() {
     let stale = StaleNode::after("cut").await;
     stale.delete_within(Duration::ZERO).await;
     stale

@@ -221,7 +221,9 @@ fn committed_values(data: PartitionData) -> Vec<String> {
             skipped.remove(&header.producer_id);
         } else if !skipped.contains(&header.producer_id) {
             let found = records(&batch).unwrap().into_iter();
-            values.extend(found.map(|it| String::from_utf8(it.value.unwrap().to_vec()).unwrap()));
+            values.extend(
+                found.map(|record| String::from_utf8(record.value.unwrap().to_vec()).unwrap()),
+            );
         }
     }
     values
@@ -352,7 +354,7 @@ async fn a_transaction_ends_after_its_topic_was_created_again_with_fewer_partiti
 }
 
 #[tokio::test]
-async fn a_producer_aborts_and_goes_on_after_a_timeout() {
+async fn a_producer_aborts_and_continues_after_a_timeout() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     let mut producer = Producer::with_timeout(&cluster, 3000).await;

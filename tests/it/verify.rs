@@ -169,7 +169,7 @@ async fn verify(bytes: &[u8]) -> CommandResult {
 }
 
 #[tokio::test]
-async fn a_sound_history_passes() {
+async fn a_valid_history_passes() {
     let data = verify(&stored(RECORDS)).await.data();
     assert_eq!(data["verdict"], "pass", "{data:#}");
     assert_eq!(data["seed"], 7);
@@ -186,7 +186,7 @@ async fn a_sound_history_passes() {
 }
 
 #[tokio::test]
-async fn a_lost_record_fails_with_what_is_needed_to_understand_it() {
+async fn a_lost_record_fails_with_its_evidence() {
     let ran = verify(&stored(RECORDS - 1)).await;
     assert_eq!(ran.code, Some(1), "{ran}");
     assert_eq!(ran.envelope["status"], "error", "{ran}");
@@ -219,7 +219,7 @@ async fn a_history_without_its_end_is_inconclusive() {
 
 /// The history of a killed scenario ends early, when nodes may still have different states.
 #[tokio::test]
-async fn a_history_that_was_cut_on_the_way_accuses_nobody() {
+async fn a_truncated_history_reports_no_violation() {
     let file = String::from_utf8(stored(RECORDS - 1)).unwrap();
     let is_last_word =
         |line: &&str| line.starts_with("{\"closed\"") || line.starts_with("{\"end\"");
@@ -253,7 +253,7 @@ async fn a_history_that_was_cut_on_the_way_accuses_nobody() {
 }
 
 #[tokio::test]
-async fn a_bad_file_is_named_with_its_line() {
+async fn a_bad_file_is_reported_with_its_line() {
     let file = String::from_utf8(stored(RECORDS)).unwrap();
     let cases = [
         (file[..file.len() - 10].to_owned(), "is incomplete"),

@@ -57,7 +57,7 @@ fn fault(history: &History) -> Micros {
 }
 
 #[test]
-fn consumers_get_nothing_after_the_kill() {
+fn consumers_that_stall_after_the_kill_do_not_pass() {
     is_not_served(|history| {
         let fault = fault(history);
         for read in history.reads.iter_mut().filter(|read| read.sent > fault) {
@@ -69,7 +69,7 @@ fn consumers_get_nothing_after_the_kill() {
 }
 
 #[test]
-fn no_commit_succeeds() {
+fn a_history_without_a_successful_commit_does_not_pass() {
     is_not_served(|history| {
         for commit in &mut history.commits {
             commit.outcome = CommitOutcome::Unknown { why: String::new() };
@@ -78,7 +78,7 @@ fn no_commit_succeeds() {
 }
 
 #[test]
-fn one_partition_gets_no_ack_after_the_kill() {
+fn a_partition_without_acks_after_the_kill_does_not_pass() {
     is_not_served(|history| {
         let fault = fault(history);
         let late = history
@@ -95,7 +95,7 @@ fn one_partition_gets_no_ack_after_the_kill() {
 }
 
 #[test]
-fn no_ack_arrives_for_eight_seconds_when_the_node_returns() {
+fn an_ack_gap_of_eight_seconds_after_a_restart_is_a_violation() {
     fails("leader-failover", Invariant::Progress, |history| {
         let returned = history.faults[0].ended.unwrap();
         for attempt in history
@@ -109,7 +109,7 @@ fn no_ack_arrives_for_eight_seconds_when_the_node_returns() {
 }
 
 #[test]
-fn a_consumer_or_a_group_starts_behind_the_first_records() {
+fn a_consumer_or_group_that_skips_the_first_records_is_a_violation() {
     for is_group in [false, true] {
         fails("leader-failover", Invariant::Progress, |history| {
             let fault = fault(history);
@@ -121,14 +121,14 @@ fn a_consumer_or_a_group_starts_behind_the_first_records() {
 }
 
 #[test]
-fn a_record_is_acked_while_the_majority_is_down() {
+fn an_ack_without_a_majority_is_a_violation() {
     fails("leader-failover", Invariant::AckedIsDurable, |history| {
         history.faults[0].began.nodes = vec![NodeId(1), NodeId(2)];
     });
 }
 
 #[test]
-fn two_members_own_a_partition() {
+fn two_owners_of_a_partition_are_a_violation() {
     fails(
         "leader-failover",
         Invariant::OneOwnerPerGeneration,
@@ -146,7 +146,7 @@ fn two_members_own_a_partition() {
 }
 
 #[test]
-fn the_final_offset_is_from_a_rejected_commit() {
+fn a_final_offset_from_a_rejected_commit_is_a_violation() {
     fails("leader-failover", Invariant::CommittedOffsets, |history| {
         let last = history.committed.last().unwrap().clone();
         let own = history
@@ -160,7 +160,7 @@ fn the_final_offset_is_from_a_rejected_commit() {
 }
 
 #[test]
-fn the_isolated_leader_claims_the_epoch_of_its_successor() {
+fn two_leaders_in_one_epoch_are_a_violation() {
     fails(
         "network-partition",
         Invariant::OneLeaderPerEpoch,
@@ -223,7 +223,7 @@ fn withhold(history: &mut History, is_withheld: impl Fn(ValueId) -> bool) {
 }
 
 #[test]
-fn running_consumers_get_a_part_of_a_transaction() {
+fn consuming_part_of_a_transaction_is_a_violation() {
     fails("transactions", Invariant::Order, |history| {
         let (_, batch) = transaction(history, &TransactionOutcome::Committed);
         withhold(history, |value| batch.iter().any(|(_, own)| *own == value));
@@ -231,7 +231,7 @@ fn running_consumers_get_a_part_of_a_transaction() {
 }
 
 #[test]
-fn running_consumers_skip_a_transaction() {
+fn skipping_a_committed_transaction_is_a_violation() {
     fails("transactions", Invariant::Order, |history| {
         let (place, _) = transaction(history, &TransactionOutcome::Committed);
         let batches = history.transactions[place].values.clone();
@@ -252,7 +252,7 @@ fn show_at_the_end(history: &mut History, records: &[(i64, ValueId)]) {
 }
 
 #[test]
-fn a_running_consumer_with_read_committed_goes_back() {
+fn a_read_committed_consumer_that_goes_back_is_a_violation() {
     fails("transactions", Invariant::Order, |history| {
         let (_, batch) = transaction(history, &TransactionOutcome::Committed);
         show_at_the_end(history, &batch);
@@ -260,7 +260,7 @@ fn a_running_consumer_with_read_committed_goes_back() {
 }
 
 #[test]
-fn a_running_consumer_gets_a_transaction_with_unknown_outcome_that_was_aborted() {
+fn consuming_an_aborted_transaction_with_unknown_outcome_is_a_violation() {
     fails("transactions", Invariant::ReadCommitted, |history| {
         let (place, batch) = transaction(history, &TransactionOutcome::Aborted);
         history.transactions[place].outcome = TransactionOutcome::Unknown { why: String::new() };
@@ -269,7 +269,7 @@ fn a_running_consumer_gets_a_transaction_with_unknown_outcome_that_was_aborted()
 }
 
 #[test]
-fn the_final_offsets_are_needed() {
+fn missing_final_offsets_are_inconclusive() {
     is_inconclusive("leader-failover", "the committed offset of", |history| {
         let healed = history.healed.unwrap();
         history
@@ -279,7 +279,7 @@ fn the_final_offsets_are_needed() {
 }
 
 #[test]
-fn each_expectation_is_needed() {
+fn a_missing_expectation_is_inconclusive() {
     for scenario in ["clean-startup", "leader-failover", "metadata-persistence"] {
         is_inconclusive(scenario, "expectations", |history| {
             drop(history.expectations.pop());
@@ -288,7 +288,7 @@ fn each_expectation_is_needed() {
 }
 
 #[test]
-fn each_final_search_is_needed() {
+fn a_missing_final_search_is_inconclusive() {
     is_inconclusive("search-after-failover", "did not search all", |history| {
         history
             .searches
@@ -297,7 +297,7 @@ fn each_final_search_is_needed() {
 }
 
 #[test]
-fn each_final_read_with_read_committed_is_needed() {
+fn a_missing_final_read_committed_fetch_is_inconclusive() {
     is_inconclusive(
         "transactions",
         "was not read with read_committed",
@@ -308,14 +308,14 @@ fn each_final_read_with_read_committed_is_needed() {
 }
 
 #[test]
-fn the_replicas_of_a_deleted_topic_are_needed() {
+fn unread_replicas_of_a_deleted_topic_are_inconclusive() {
     is_inconclusive("clean-startup", "was not read at the end", |history| {
         history.replicas.retain(|copy| copy.partition != ORDERS);
     });
 }
 
 #[test]
-fn transactions_and_searches_are_needed_where_the_scenario_has_them() {
+fn missing_transaction_reads_or_searches_are_inconclusive() {
     is_inconclusive("search-after-failover", "search", |history| {
         history.searches.clear();
     });
@@ -325,7 +325,7 @@ fn transactions_and_searches_are_needed_where_the_scenario_has_them() {
 }
 
 #[test]
-fn each_kind_of_client_is_needed() {
+fn a_missing_kind_of_client_is_inconclusive() {
     is_inconclusive("leader-failover", "has no group commits", |history| {
         history
             .spans

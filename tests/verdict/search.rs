@@ -26,7 +26,7 @@ struct Results {
 }
 
 #[test]
-fn no_wrong_answer_passes() {
+fn no_history_with_an_illegally_mutated_response_passes() {
     let seed = repeated_seed().unwrap_or_else(rand::random);
     let results = std::thread::scope(|scope| {
         let searches = SCENARIOS.map(|scenario| scope.spawn(move || search(scenario, seed)));

@@ -60,6 +60,7 @@ pub fn acks_words() -> impl TypedValueParser<Value = Acks> {
     })
 }
 
+/// Fails if over 1 GiB would be in flight, the topic cannot be set up, or a message is not acked.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if u64::from(args.in_flight) * u64::from(args.size) > MAX_IN_FLIGHT_BYTES {
         return Err(Failure::usage(
@@ -83,7 +84,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     Ok(outcome.with_warnings(warnings))
 }
 
-/// Runs the benchmark of `bench` without options.
+/// Runs the benchmark of `bench` without options. Fails if its topic cannot be set up.
 pub async fn with_defaults(printer: &Printer, target: &Target) -> Result<BenchReport, Failure> {
     let args: Result<Args, _> = clap::Parser::try_parse_from(["bench"]);
     let args = args.map_err(|error| Failure::usage(error.to_string()))?;

@@ -16,6 +16,7 @@ pub struct Args {
     shell: Shell,
 }
 
+/// Generates the completion script for a shell. Never fails.
 #[expect(clippy::unnecessary_wraps, reason = "every command has this shape")]
 pub fn run(_: &Printer, args: &Args, command: &clap::Command) -> CommandResult {
     let mut command = shown(command);

@@ -72,6 +72,7 @@ struct LossArgs {
     accept_loss: bool,
 }
 
+/// Injects a disk fault. Fails if the cluster is not running, or the fault is refused.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     match &args.what {
         DiskCommand::Fill { target, lasting } => inject(

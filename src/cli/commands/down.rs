@@ -54,6 +54,7 @@ pub fn check_conflict(matches: &clap::ArgMatches) -> Result<(), clap::Error> {
     Ok(())
 }
 
+/// Stops the selected clusters. If one cannot be stopped or wiped, tries the rest and then fails.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let names = names(printer, args)?;
     block_on(async {

@@ -38,6 +38,7 @@ enum EngineCommand {
     },
 }
 
+/// Prints an engine file. Fails if it is missing or invalid.
 pub fn run(args: &Args) -> CommandResult {
     let EngineCommand::Show { name } = &args.what;
     let text = read(name)?.source.text;

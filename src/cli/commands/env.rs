@@ -44,6 +44,7 @@ enum Shell {
     Dotenv,
 }
 
+/// Prints the client variables as a shell script. Fails if the cluster's spec cannot be loaded.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     let variables = variables(&cluster.spec()?);
@@ -84,7 +85,8 @@ pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         ("KAFKA_BOOTSTRAP_SERVERS", bootstrap),
     ];
     let containers = spec.containers.iter();
-    variables.extend(containers.map(|it| ("CONTAINER_BOOTSTRAP_SERVERS", it.bootstrap())));
+    variables
+        .extend(containers.map(|listener| ("CONTAINER_BOOTSTRAP_SERVERS", listener.bootstrap())));
     variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
     variables.extend(first.search.map(|port| ("CHRONIK_SEARCH_URL", url(port))));
     variables
@@ -118,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_shell_has_its_words() {
+    fn each_shell_gets_its_own_export_syntax() {
         let set = |shell| script(shell, &[("A", Some(String::from("b:1")))]);
         let unset = |shell| script(shell, &[("A", None)]);
         assert_eq!(set(Shell::Bash), "export A='b:1'");

@@ -16,6 +16,7 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
+/// Lists the active faults. Fails if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     let status = block_on(async { Ok(cluster.connect().await?.status().await?) })?;

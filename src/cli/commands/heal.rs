@@ -31,6 +31,7 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
+/// Ends one fault or all. Fails if the cluster is not running, the id is unknown, or a node does not start.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let handle = args.cluster.choose(printer).connect().await?;

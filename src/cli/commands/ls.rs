@@ -27,6 +27,7 @@ struct Row {
     status: Option<ClusterStatus>,
 }
 
+/// Removes abandoned ephemeral clusters and lists the rest. Fails if a directory cannot be read or removed.
 pub fn run(printer: &Printer, _: &Args) -> CommandResult {
     let swept = sweep(&user_dirs());
     swept.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;

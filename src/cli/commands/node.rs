@@ -35,6 +35,7 @@ pub struct Args {
     by_hand: bool,
 }
 
+/// Runs a node in this process until it exits. Fails if its spec file is unreadable or invalid.
 pub fn run(_: &Printer, args: &Args) -> CommandResult {
     let path = args.spec.display();
     let text = std::fs::read_to_string(&args.spec)

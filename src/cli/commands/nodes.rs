@@ -122,16 +122,19 @@ fn kill_action(signal: Option<i32>) -> Result<NodeAction, Failure> {
     }
 }
 
+/// Fails for a signal that `kill` does not support, or like [`run_timed`].
 pub fn kill(printer: &Printer, args: &KillArgs) -> CommandResult {
     run_timed(printer, kill_action(args.signal)?, &args.timed)
 }
 
-/// Runs `kill`, `stop` or `pause`.
+/// Runs `kill`, `stop` or `pause`. Fails if the cluster is not running, or the supervisor cannot apply the
+/// action.
 pub fn run_timed(printer: &Printer, action: NodeAction, args: &TimedArgs) -> CommandResult {
     act(printer, action, (&args.cluster, &args.select, args.lasting))
 }
 
-/// Runs `start`, `restart` or `resume`.
+/// Runs `start`, `restart` or `resume`. Fails if the cluster is not running, or the supervisor cannot apply
+/// the action.
 pub fn run_untimed(printer: &Printer, action: NodeAction, args: &UntimedArgs) -> CommandResult {
     act(printer, action, (&args.cluster, &args.select, None))
 }
@@ -200,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_is_told_in_one_line() {
+    fn an_election_is_reported_in_one_line() {
         let acted = ActionResult {
             faults: Vec::new(),
             nodes: vec![crate::model::NodeId(1)],

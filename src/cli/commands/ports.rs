@@ -32,6 +32,7 @@ struct Row {
     holder: Option<PortHolder>,
 }
 
+/// Lists ports and the processes that hold them. Fails if the clusters cannot be looked up.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let rows = rows(args)?;
     let mut table = Table::new(&["CLUSTER", "NODE", "SERVICE", "PORT", "STATE", "HOLDER"]);
@@ -75,7 +76,7 @@ fn rows(args: &Args) -> Result<Vec<Row>, Failure> {
     Ok(rows)
 }
 
-/// The port plan that `up` tries first for a new cluster.
+/// The port plan that `up` tries first for a new cluster. Fails if its ports are out of range.
 pub fn default_plan() -> Result<PortPlan, Failure> {
     let nodes = usize::from(defaults::NODES);
     let first = plan(nodes, defaults::PORT_BASE, &SearchPortUse::On.into());

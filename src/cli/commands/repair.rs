@@ -53,6 +53,8 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
+/// Lists the Raft groups that cannot elect a leader, and repairs them with `--accept-loss`. Fails if the
+/// cluster is not running, a needed node is down, or the groups do not recover.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let cluster = if args.accept_loss {

@@ -74,6 +74,8 @@ pub struct Args {
     command: Vec<OsString>,
 }
 
+/// Runs the user's command with an ephemeral cluster. Fails if either cannot be started, or the cluster does
+/// not stop.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
     drop(sweep(&user_dirs()));
@@ -132,7 +134,7 @@ impl Args {
         let engine = self.options.engine.installed(printer)?.unwrap_or_default();
         let nodes = self.options.nodes.unwrap_or_else(|| engine.default_nodes());
         self.check_faults(&engine, nodes)?;
-        let like = self.like.and_then(|it| it.setting(printer, &engine));
+        let like = self.like.and_then(|like| like.setting(printer, &engine));
         Ok(LaunchRequest {
             nodes: Some(nodes),
             ports: self.options.ports(PlanPolicy::Random),
@@ -236,8 +238,8 @@ async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> 
 fn default_directory() -> Option<&'static Path> {
     let directory = Path::new("report");
     let page = directory.join(verdict::PAGE);
-    let is_ours =
-        std::fs::read_to_string(&page).is_ok_and(|it| it.contains("chronik-dev verdict</title>"));
+    let is_ours = std::fs::read_to_string(&page)
+        .is_ok_and(|html| html.contains("chronik-dev verdict</title>"));
     (is_ours || !page.exists()).then_some(directory)
 }
 

@@ -53,6 +53,7 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
+/// Searches a topic. Fails if no node responds, or the query is rejected.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     let answer = block_on(ask(args, &cluster))?;

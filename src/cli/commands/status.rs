@@ -42,6 +42,7 @@ pub struct Args {
     exit_code: bool,
 }
 
+/// Prints the cluster's status. Fails if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let handle = args.cluster.choose(printer).connect().await?;

@@ -10,7 +10,8 @@ use crate::supervisor::{
     write_events,
 };
 
-/// Runs a supervisor. The process that launched it writes the request to stdin.
+/// Runs a supervisor. The process that launched it writes the request to stdin. Fails if the request is
+/// unreadable, or the cluster fails.
 pub fn run(_: &Printer) -> CommandResult {
     // In a new session, the supervisor gets no Ctrl-C from the launcher's terminal.
     nix::unistd::setsid()

@@ -72,6 +72,7 @@ pub struct VerdictArgs {
 }
 
 impl VerdictArgs {
+    /// Whether any verdict option is set.
     pub fn are_given(&self) -> bool {
         self.strict
             || self.settle.is_some()
@@ -91,6 +92,7 @@ impl VerdictArgs {
     }
 }
 
+/// Prints the verdict on the recorded client traffic. Fails like [`check`].
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let report = block_on(check(
         &args.cluster.choose(printer),
@@ -99,6 +101,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     Ok(outcome(printer, &report, args.verdict.report.as_deref()))
 }
 
+/// Checks the recorded client traffic. Fails if the cluster is not running or records no traffic, or its
+/// topics cannot be read.
 pub async fn check(
     cluster: &Cluster,
     options: &VerdictOptions,
@@ -113,7 +117,7 @@ pub async fn check(
     })
 }
 
-/// Also writes the web page to `directory`. If that fails, the verdict is printed with a warning.
+/// Renders the verdict, and writes the HTML report to `directory`. A failed write becomes a warning.
 pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<&Path>) -> Outcome {
     let (mut page, mut warnings) = (None, Vec::new());
     if let Some(directory) = directory {
@@ -154,7 +158,7 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
     });
     json!({
         "verdict": report.conclusion().name(),
-        "clients": report.clients.iter().filter(|it| it.is_active()).collect::<Vec<_>>(),
+        "clients": report.clients.iter().filter(|client| client.is_active()).collect::<Vec<_>>(),
         "rules": report.rules,
         "findings": report.findings,
         "faults": faults.collect::<Value>(),
@@ -187,7 +191,7 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
                 finding
                     .details
                     .iter()
-                    .map(|it| format!("      {}", escape(it))),
+                    .map(|detail| format!("      {}", escape(detail))),
             );
         }
     }

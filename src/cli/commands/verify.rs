@@ -30,6 +30,7 @@ pub struct Args {
     history: PathBuf,
 }
 
+/// Checks a stored history. Fails if the file is unreadable or invalid; a violation is part of the outcome.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let mut history = load(args)?;
     complete_older_header(&mut history.header);

@@ -46,7 +46,8 @@ enum ContainerAddress {
 }
 
 impl Timing {
-    /// The value for `--set`. Another engine keeps its own timing, with a warning unless it is Kafka.
+    /// The value for `--set`. `None` for another engine, which keeps its own timing; warns unless it is
+    /// Kafka.
     pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
         if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {
@@ -76,19 +77,27 @@ fn host(text: &str) -> Result<String, &'static str> {
         .ok_or("expected a host name without a port")
 }
 
-/// The interface on which containers reach this machine, and its address. On other systems than
-/// Linux, containers run in a virtual machine that forwards to the loopback address.
+/// The interface on which containers reach this machine, and its address. On other systems than Linux,
+/// containers run in a virtual machine that forwards to the loopback address. `None` if no known bridge has
+/// an IPv4 address.
 pub fn container_bridge() -> Option<(String, Ipv4Addr)> {
     if !crate::platform::HAS_CONTAINER_BRIDGE {
         return Some((String::from("loopback"), Ipv4Addr::LOCALHOST));
     }
     let mut bridges = nix::ifaddrs::getifaddrs()
         .ok()?
-        .filter(|it| BRIDGES.contains(&&*it.interface_name));
-    bridges.find_map(|it| Some((it.interface_name, it.address?.as_sockaddr_in()?.ip())))
+        .filter(|interface| BRIDGES.contains(&&*interface.interface_name));
+    bridges.find_map(|interface| {
+        Some((
+            interface.interface_name,
+            interface.address?.as_sockaddr_in()?.ip(),
+        ))
+    })
 }
 
 impl ClientArgs {
+    /// The listener for containers; `None` without `--listen-containers`. Fails if it needs a bridge and none
+    /// exists.
     pub fn containers(&self) -> Result<Option<ClientListener>, Failure> {
         let mut listener = match self.listen_containers {
             None => return Ok(None),

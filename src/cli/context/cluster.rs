@@ -62,12 +62,14 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects to the supervisor of the running cluster.
+    /// Connects to the supervisor of the running cluster. Fails if it is stopped, or not in
+    /// `CHRONIK_DATA_DIR`.
     pub async fn connect(&self) -> Result<ClusterHandle, Failure> {
         self.require_in(environment::cluster_dir().as_deref())?;
         Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
     }
 
+    /// Fails if the cluster does not exist, is not in `CHRONIK_DATA_DIR`, or has an unreadable spec.
     pub fn spec(&self) -> Result<ClusterSpec, Failure> {
         self.require_in(environment::cluster_dir().as_deref())?;
         Ok(locate(&user_dirs(), &self.name)?)
@@ -132,8 +134,8 @@ impl Cluster {
             .hint("chronik-dev up -d --cluster OTHER starts a cluster that has it"))
     }
 
-    /// The selected nodes, by default all. The cluster must be running if the selector depends on
-    /// the current leader, as `leader` and `follower` do.
+    /// The selected nodes, by default all. The cluster must be running if the selector depends on the current
+    /// leader, as `leader` and `follower` do. Fails if the selector cannot be resolved.
     pub async fn nodes(
         &self,
         spec: &ClusterSpec,
@@ -156,7 +158,7 @@ impl Cluster {
     }
 }
 
-/// All clusters of this user, running or stopped.
+/// All clusters of this user, running or stopped. Fails if their directory cannot be read.
 pub fn clusters() -> Result<Vec<ClusterEntry>, Failure> {
     let entries = list(&user_dirs());
     entries.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error).into())

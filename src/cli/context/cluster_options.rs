@@ -36,7 +36,7 @@ impl ClusterOptions {
     }
 
     /// The values of `CHRONIK_SET`, then those of `--set`, and then `implied`, which another option stands
-    /// for. A later value of a key wins.
+    /// for. A later value of a key wins. Fails for a key or value that the engine does not accept.
     pub fn settings(&self, engine: &Engine, implied: Option<&str>) -> Result<Settings, Failure> {
         // clap reads the variable only if the option is absent.
         let variable = crate::cli::output::environment::settings();

@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_lasts_some_time() {
+    fn a_fault_duration_must_not_be_zero() {
         assert_eq!(lasting("10s"), Ok(Duration::from_secs(10)));
         assert!(lasting("0s").is_err() && lasting("soon").is_err());
     }

@@ -26,7 +26,7 @@ pub struct EngineArgs {
 }
 
 impl EngineArgs {
-    /// `None` without `--engine`.
+    /// The selected engine; `None` without `--engine`. Fails if it is unknown, invalid or not installed.
     pub fn installed(&self, printer: &Printer) -> Result<Option<Engine>, Failure> {
         let has_path = self.paths.engine_home.is_some() || self.paths.engine_bin.is_some();
         if has_path && self.engine.is_none() {
@@ -74,7 +74,8 @@ pub struct EnginePaths {
 }
 
 impl EnginePaths {
-    /// Reads an engine's file, and finds its home and its program on this machine.
+    /// Reads an engine's file, and finds its home and its program on this machine. Fails if the file is
+    /// invalid, or one of them is missing.
     pub fn installed(&self, name: &str) -> Result<Engine, Failure> {
         if name == Engine::OWN_NAME {
             return Ok(Engine::Own);
@@ -84,12 +85,12 @@ impl EnginePaths {
         source.home = file
             .home
             .as_ref()
-            .map(|it| self.home(name, it))
+            .map(|home| self.home(name, home))
             .transpose()?;
         source.bin = file
             .bin
             .as_ref()
-            .map(|it| self.program(name, it))
+            .map(|bin| self.program(name, bin))
             .transpose()?;
         Ok(Engine::External(Arc::new(engine)))
     }
@@ -157,7 +158,7 @@ impl EnginePaths {
     }
 }
 
-/// An engine that runs elsewhere, so that only its limits and promises are needed.
+/// An engine that runs elsewhere, so that only its limits and promises are needed. Fails like [`read`].
 pub fn remote(name: &str) -> Result<Engine, Failure> {
     if name == Engine::OWN_NAME {
         return Ok(Engine::Own);
@@ -165,6 +166,7 @@ pub fn remote(name: &str) -> Result<Engine, Failure> {
     Ok(Engine::External(Arc::new(read(name)?)))
 }
 
+/// Parses a built-in engine file, or the file at the path `name`. Fails if it is missing or invalid.
 pub fn read(name: &str) -> Result<ExternalEngine, Failure> {
     let example = "chronik-dev engine show kafka prints a complete engine file";
     let text = match BUILT_IN.iter().find(|(known, _)| *known == name) {

@@ -10,7 +10,7 @@ use crate::supervisor::{
     SupervisorProcess, launch,
 };
 
-/// Launches a supervisor in its own process.
+/// Launches a supervisor in its own process. Fails if its log cannot be opened, or the spawn fails.
 pub async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure> {
     let log = user_dirs().open_supervisor_log(&request.cluster);
     let log = log.map_err(|error| ControlError::unusable_directory(&error))?;
@@ -20,7 +20,8 @@ pub async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure
     launched.map_err(|source| Failure::system("cannot launch a supervisor", &source))
 }
 
-/// Waits until the cluster is ready, and shows the progress. Ctrl-C stops the cluster.
+/// Waits until the cluster is ready, and shows the progress. Ctrl-C stops the cluster. Fails if the start
+/// fails or is interrupted.
 pub async fn ready(
     printer: &Printer,
     mut launched: SupervisorProcess,
@@ -49,7 +50,8 @@ pub async fn ready(
     }
 }
 
-/// Detaches from a cluster: it keeps running when this process exits.
+/// Detaches from a cluster: it keeps running when this process exits. Fails if the supervisor has closed its
+/// stdin.
 pub async fn detach(launched: SupervisorProcess) -> Result<(), Failure> {
     let detached = launched.detach().await;
     detached.map_err(|source| Failure::system("cannot detach from the cluster", &source))

@@ -53,7 +53,8 @@ impl TargetArgs {
         }
     }
 
-    /// Finds the addresses of the brokers. Does not connect to them.
+    /// Finds the addresses of the brokers. Does not connect to them. Fails if `--bootstrap` is invalid or,
+    /// without it, the cluster is not running.
     pub async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
         let Some(list) = &self.bootstrap else {
             return Target::of(self.cluster.choose(printer)).await;
@@ -197,9 +198,15 @@ impl Target {
         loop {
             tokio::time::sleep(ANSWER_TIMEOUT).await;
             let mut found = leaderless(&self.brokers, Some(topic), ANSWER_TIMEOUT).await;
-            since.retain(|index, _| found.iter().any(|it| it.partition == *index));
-            found.retain(|it| {
-                let since = since.entry(it.partition).or_insert_with(Instant::now);
+            since.retain(|index, _| {
+                found
+                    .iter()
+                    .any(|leaderless| leaderless.partition == *index)
+            });
+            found.retain(|leaderless| {
+                let since = since
+                    .entry(leaderless.partition)
+                    .or_insert_with(Instant::now);
                 since.elapsed() >= LEADERLESS_AFTER
             });
             if !found.is_empty() {
@@ -245,7 +252,7 @@ impl Target {
     }
 }
 
-/// `no leader for orders/0, orders/1`.
+/// A message such as `no leader for orders/0, orders/1`.
 pub fn no_leader(partitions: &[LeaderlessPartition]) -> String {
     let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
     format!("no leader for {}", partitions.join(", "))

@@ -247,7 +247,7 @@ mod tests {
     use crate::supervisor::Selector;
 
     #[test]
-    fn the_advice_is_about_the_cluster_that_was_meant() {
+    fn hints_name_the_selected_cluster() {
         let error = StartError::from(DirectoryError::Headless("blue".into()));
         let hints = error.with_advice(&"blue".parse().unwrap()).hints;
         let wipe = hints.iter().find(|hint| hint.contains("--wipe")).unwrap();

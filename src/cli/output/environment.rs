@@ -79,7 +79,7 @@ pub fn with_cluster_of_run(cluster: &str) -> (&'static str, String) {
     (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
 }
 
-/// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`.
+/// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`. `None` if it is not set.
 pub fn cluster_dir() -> Option<PathBuf> {
     set("CHRONIK_DATA_DIR").map(PathBuf::from)
 }
@@ -97,14 +97,14 @@ pub fn temp_dir() -> PathBuf {
         .unwrap_or_else(|| PathBuf::from("/tmp"))
 }
 
-/// Name of the login shell, such as `fish`.
+/// Name of the login shell, such as `fish`. `None` if `SHELL` is not set.
 pub fn shell() -> Option<String> {
     let shell = set("SHELL")?;
     let name = Path::new(&shell).file_name()?;
     Some(name.to_string_lossy().into_owned())
 }
 
-/// The directory in a variable that an engine file names, such as `KAFKA_HOME`.
+/// The directory in a variable that an engine file names, such as `KAFKA_HOME`. `None` if it is not set.
 pub fn directory(key: &str) -> Option<PathBuf> {
     set(key).map(PathBuf::from)
 }

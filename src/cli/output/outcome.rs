@@ -208,7 +208,8 @@ impl Failure {
     }
 }
 
-/// Listens for the signals that ask a process to stop: SIGINT (Ctrl-C), SIGTERM and SIGHUP.
+/// Listens for the signals that ask a process to stop: SIGINT (Ctrl-C), SIGTERM and SIGHUP. Fails if a
+/// handler cannot be installed.
 pub fn termination_signals() -> Result<TerminationSignals, Failure> {
     let failed = |source| Failure::system("cannot listen for signals", &source);
     TerminationSignals::listen().map_err(failed)

@@ -61,7 +61,7 @@ impl Printer {
         }
     }
 
-    /// Prints a line of data on stdout; nothing with `--json`.
+    /// Prints a line of data on stdout; nothing with `--json`. Fails if stdout cannot be written.
     pub fn line(&self, line: impl AsRef<str>) -> Result<(), Failure> {
         match self.format {
             Format::Json => Ok(()),
@@ -69,7 +69,8 @@ impl Printer {
         }
     }
 
-    /// Prints JSON or text on stdout. Unlike [`line`](Self::line), it also prints with `--json`.
+    /// Prints JSON or text on stdout. Unlike [`line`](Self::line), it also prints with `--json`. Fails if
+    /// stdout cannot be written.
     pub fn raw(text: &str) -> Result<(), Failure> {
         print(text)
     }

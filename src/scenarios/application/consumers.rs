@@ -18,8 +18,8 @@ type FetchedByGroup<'a> = BTreeMap<(&'a str, &'a Partition), OffsetSet>;
 impl OffsetSet {
     /// Returns how many of the offsets were in the set already.
     fn insert(&mut self, new: &Range<i64>) -> u64 {
-        let first = self.0.partition_point(|it| it.end < new.start);
-        let after = self.0.partition_point(|it| it.start <= new.end);
+        let first = self.0.partition_point(|range| range.end < new.start);
+        let after = self.0.partition_point(|range| range.start <= new.end);
         let (mut merged, mut known) = (new.clone(), 0);
         for old in self.0.drain(first..after) {
             known += old.end.min(new.end).abs_diff(old.start.max(new.start));
@@ -36,6 +36,7 @@ impl OffsetSet {
     }
 }
 
+/// Checks the consumers' fetches and commits, and fills in their summaries.
 pub fn check(traffic: &Traffic, topics: &Topics, clients: &mut [ClientSummary]) -> Vec<Finding> {
     let (mut fetched, mut findings) = (FetchedByGroup::new(), Vec::new());
     let mut repeats = vec![Vec::new(); clients.len()];
@@ -62,16 +63,17 @@ pub fn check(traffic: &Traffic, topics: &Topics, clients: &mut [ClientSummary]) 
             continue;
         };
         // A consumer goes back after an aborted transaction, which has had no effect.
-        let mut commits = traffic.commits.iter().filter(|it| it.transactional);
-        if commits.any(|it| client.groups.iter().any(|group| **group == *it.group)) {
+        let mut commits = traffic.commits.iter().filter(|commit| commit.transactional);
+        if commits.any(|commit| client.groups.iter().any(|group| **group == *commit.group)) {
             continue;
         }
         let rebalances = traffic
             .incidents
             .iter()
-            .filter(|it| it.kind == IncidentKind::Rebalance && it.at < first.at);
-        let own = rebalances
-            .filter(|it| traffic.clients[it.client].groups == traffic.clients[first.client].groups);
+            .filter(|incident| incident.kind == IncidentKind::Rebalance && incident.at < first.at);
+        let own = rebalances.filter(|rebalance| {
+            traffic.clients[rebalance.client].groups == traffic.clients[first.client].groups
+        });
         let cause = if own.count() > 1 {
             " after a rebalance"
         } else {
@@ -83,12 +85,12 @@ pub fn check(traffic: &Traffic, topics: &Topics, clients: &mut [ClientSummary]) 
             &client.client_id,
             format!("{records} consumed again{cause}"),
         );
-        let examples = repeats.iter().map(|it| {
+        let examples = repeats.iter().map(|repeat| {
             format!(
                 "{} from offset {} {}",
-                it.partition,
-                it.offsets.start,
-                when(traffic, it.at)
+                repeat.partition,
+                repeat.offsets.start,
+                when(traffic, repeat.at)
             )
         });
         findings.push(finding.examples(examples).detail(
@@ -111,7 +113,9 @@ fn skipped(traffic: &Traffic, fetched: &FetchedByGroup<'_>) -> impl Iterator<Ite
     let (mut reported, mut by_client) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
     for commit in &traffic.commits {
         let key @ (group, partition) = (&*commit.group, &commit.partition);
-        if let Some(gap) = fetched.get(&key).and_then(|it| it.first_gap(commit.offset))
+        if let Some(gap) = fetched
+            .get(&key)
+            .and_then(|ranges| ranges.first_gap(commit.offset))
             && reported.insert(key)
         {
             let (first, last, when) = (gap.start, gap.end - 1, when(traffic, commit.at));
@@ -145,15 +149,15 @@ fn stuck(
     let members = traffic
         .clients
         .iter()
-        .filter(|it| it.groups.contains(group));
-    let member = members.max_by_key(|it| it.last_fetch)?;
+        .filter(|client| client.groups.contains(group));
+    let member = members.max_by_key(|client| client.last_fetch)?;
     let until = member.left.get(group).unwrap_or(&traffic.now);
     let last_fetch = member.last_fetch?;
     // The fault that the group did not recover from. It may have fetched once more after its end.
     let healed = traffic
         .faults
         .iter()
-        .map(|it| it.ended)
+        .map(|fault| fault.ended)
         .collect::<Option<Vec<_>>>()?;
     let next = healed.iter().filter(|ended| **ended >= last_fetch).min();
     let idle = until.saturating_sub(last_fetch.max(*next.or(healed.last())?));

@@ -59,7 +59,8 @@ pub struct FaultDriver<'a> {
 }
 
 impl FaultDriver<'_> {
-    /// Returns when the command has ended and all faults are healed.
+    /// Injects faults until the user's command has ended, then heals all. Fails if a fault cannot be injected
+    /// or healed.
     pub async fn run(&self, faults: &[ApplicationFault], seed: u64) -> Result<(), ControlError> {
         let injected = self.repeat(faults, seed).await;
         if injected.is_ok() {

@@ -39,8 +39,9 @@ pub struct VerdictOptions {
     pub failed_with: Option<i32>,
 }
 
-/// Waits until the topics are quiet, and checks them. A client that is still connected may be about
-/// to send what is missing, so the check is then repeated until `settle` has passed.
+/// Waits until the topics are quiet, and checks them. A client that is still connected may be about to send
+/// what is missing, so the check is then repeated until `settle` has passed. Fails if the traffic or the
+/// topics cannot be read.
 pub async fn verdict(
     handle: &ClusterHandle,
     spec: &ClusterSpec,
@@ -59,9 +60,12 @@ pub async fn verdict(
             topics.input_ends.clone_from(&first_ends);
         }
         let report = check(traffic, &topics, options);
-        let is_missing = |it: &Finding| {
-            it.severity == Severity::Error
-                && matches!(it.kind, FindingKind::Unacked | FindingKind::MissingOutput)
+        let is_missing = |finding: &Finding| {
+            finding.severity == Severity::Error
+                && matches!(
+                    finding.kind,
+                    FindingKind::Unacked | FindingKind::MissingOutput
+                )
         };
         waits = is_connected && Instant::now() < deadline && report.findings.iter().any(is_missing);
         if !waits {
@@ -93,7 +97,7 @@ fn check(traffic: Traffic, topics: &Topics, options: &VerdictOptions) -> Applica
             finding.severity = Severity::Error;
         }
     }
-    findings.sort_by_key(|it| it.severity);
+    findings.sort_by_key(|finding| finding.severity);
     ApplicationReport {
         clients,
         rules,
@@ -120,7 +124,7 @@ fn missing_evidence(traffic: &Traffic, options: &VerdictOptions) -> Vec<Finding>
         );
         findings.push(finding(FindingKind::Undecided, message));
     }
-    if traffic.batches.is_empty() && traffic.fetches.iter().all(|it| it.records == 0) {
+    if traffic.batches.is_empty() && traffic.fetches.iter().all(|fetch| fetch.records == 0) {
         let message = String::from("no client produced or consumed a record");
         findings.push(
             finding(FindingKind::NoTraffic, message)

@@ -32,6 +32,7 @@ struct ProducerCheck<'a> {
     batches: Vec<&'a SentBatch>,
 }
 
+/// Checks the producers' batches against the stored records, and fills in their summaries.
 pub fn check(traffic: &Traffic, topics: &Topics, clients: &mut [ClientSummary]) -> Vec<Finding> {
     let mut by_client = vec![Vec::new(); clients.len()];
     for batch in &traffic.batches {
@@ -64,13 +65,17 @@ impl<'a> StoredRecords<'a> {
         let acks: HashSet<_> = traffic
             .batches
             .iter()
-            .filter_map(|it| Some((&it.partition, it.acked()?)))
+            .filter_map(|batch| Some((&batch.partition, batch.acked()?)))
             .collect();
         let mut stored = Self::default();
         for (partition, log) in &topics.logs {
             for batch in &log.batches {
                 let is_acked = acks.contains(&(partition, batch.offset));
-                for digest in batch.digests.iter().filter(|it| wanted.contains(it)) {
+                for digest in batch
+                    .digests
+                    .iter()
+                    .filter(|digest| wanted.contains(digest))
+                {
                     *stored.acked.entry((&partition.topic, *digest)).or_default() |= is_acked;
                     stored.last.insert((partition, *digest), batch.offset);
                 }
@@ -117,14 +122,19 @@ impl<'a> ProducerCheck<'a> {
     /// `counts`. A failed transaction is left out, because its commit fails, too.
     fn last_attempts(&self, counts: impl Fn(&(&'a str, u64)) -> bool) -> Vec<(&'a SentBatch, u64)> {
         let (mut seen, mut attempts) = (HashSet::new(), Vec::new());
-        for batch in self.batches.iter().rev().filter(|it| !it.transactional) {
+        for batch in self
+            .batches
+            .iter()
+            .rev()
+            .filter(|batch| !batch.transactional)
+        {
             let records = batch
                 .unacked()
                 .iter()
                 .map(|digest| (&*batch.partition.topic, *digest));
             let last = records
                 .clone()
-                .filter(|it| (batch.acks == 0 || !seen.contains(it)) && counts(it));
+                .filter(|digest| (batch.acks == 0 || !seen.contains(digest)) && counts(digest));
             attempts.push((*batch, last.count() as u64));
             seen.extend(records);
         }
@@ -136,9 +146,9 @@ impl<'a> ProducerCheck<'a> {
     }
 
     fn summarize(&self, stored: &StoredRecords<'_>, summary: &mut ClientSummary) {
-        let acked = self.batches.iter().filter(|it| it.acked().is_some());
-        summary.acked = acked.map(|it| u64::from(it.records)).sum();
-        let never_acked = self.last_attempts(|it| stored.acked.get(it) != Some(&true));
+        let acked = self.batches.iter().filter(|batch| batch.acked().is_some());
+        summary.acked = acked.map(|batch| u64::from(batch.records)).sum();
+        let never_acked = self.last_attempts(|digest| stored.acked.get(digest) != Some(&true));
         summary.produced =
             summary.acked + never_acked.iter().map(|(_, records)| records).sum::<u64>();
         let outage = self.outage().map(|(length, fault)| (millis(length), fault));
@@ -147,7 +157,7 @@ impl<'a> ProducerCheck<'a> {
 
     fn unacked(&self, stored: &StoredRecords<'_>) -> impl Iterator<Item = Finding> {
         let (mut missing, mut undecided) = (Vec::new(), Vec::new());
-        for (batch, records) in self.last_attempts(|it| !stored.acked.contains_key(it)) {
+        for (batch, records) in self.last_attempts(|digest| !stored.acked.contains_key(digest)) {
             let result = match batch.result {
                 BatchResult::Unacked {
                     error: Some(code), ..
@@ -168,7 +178,11 @@ impl<'a> ProducerCheck<'a> {
                 undecided.push(attempt);
             }
         }
-        let is_broken = self.traffic.faults.iter().any(|it| it.ended.is_none());
+        let is_broken = self
+            .traffic
+            .faults
+            .iter()
+            .any(|fault| fault.ended.is_none());
         let pending = if is_broken && self.traffic.open_connections > 0 {
             std::mem::take(&mut missing)
         } else {
@@ -179,8 +193,8 @@ impl<'a> ProducerCheck<'a> {
             "may still be retried: heal the faults first",
             &pending,
         );
-        let missing = self.about(FindingKind::Unacked, "sent, not stored, and not sent again", &missing).map(|it| {
-            it.detail("check the result of each send, flush before the exit; see retries and delivery.timeout.ms")
+        let missing = self.about(FindingKind::Unacked, "sent, not stored, and not sent again", &missing).map(|finding| {
+            finding.detail("check the result of each send, flush before the exit; see retries and delivery.timeout.ms")
                 .detail("if the application reports such failures to its caller, use --allow unacked")
         });
         let message = "without an acknowledgement may be lost, or removed by deletion, retention or compaction";
@@ -201,14 +215,16 @@ impl<'a> ProducerCheck<'a> {
     /// A retry has the same checksum or, if the client has built a new batch, the same first timestamp.
     fn was_acked_later(&self, batch: &SentBatch) -> bool {
         self.acked_later(batch)
-            .any(|it| it.timestamp_ms == batch.timestamp_ms)
+            .any(|other| other.timestamp_ms == batch.timestamp_ms)
     }
 
     fn acked_later(&self, batch: &SentBatch) -> impl Iterator<Item = &&SentBatch> {
-        let later = &self.batches[self.batches.partition_point(|it| it.ended < batch.ended)..];
+        let later = &self.batches[self
+            .batches
+            .partition_point(|other| other.ended < batch.ended)..];
         later
             .iter()
-            .filter(|it| it.partition == batch.partition && it.acked().is_some())
+            .filter(|other| other.partition == batch.partition && other.acked().is_some())
     }
 
     fn was_killed_after(&self, batch: &SentBatch) -> bool {
@@ -227,8 +243,9 @@ impl<'a> ProducerCheck<'a> {
                 RETRY_TIMEOUT / 2
             };
         kill.is_some_and(|kill| {
-            !self.acked_later(batch).any(|it| {
-                (retried_by..kill.began).contains(&it.sent) && it.timestamp_ms > batch.timestamp_ms
+            !self.acked_later(batch).any(|other| {
+                (retried_by..kill.began).contains(&other.sent)
+                    && other.timestamp_ms > batch.timestamp_ms
             })
         })
     }
@@ -238,10 +255,10 @@ impl<'a> ProducerCheck<'a> {
         let weak = self
             .batches
             .iter()
-            .filter(|it| it.acks == 1 && self.is_complete(&it.partition));
+            .filter(|batch| batch.acks == 1 && self.is_complete(&batch.partition));
         let lost = weak.filter_map(|batch| {
             let (offset, log) = (batch.acked()?, &self.topics.logs[&batch.partition].batches);
-            let found = log.binary_search_by_key(&offset, |it| it.offset);
+            let found = log.binary_search_by_key(&offset, |record| record.offset);
             let is_stored = found.is_ok_and(|at| log[at].timestamp_ms == batch.timestamp_ms);
             (!is_stored).then(|| {
                 (
@@ -264,7 +281,7 @@ impl<'a> ProducerCheck<'a> {
             .batches
             .iter()
             .copied()
-            .filter(|it| it.acks != 0 && !it.transactional)
+            .filter(|batch| batch.acks != 0 && !batch.transactional)
         {
             let partition = &batch.partition;
             if let Some(again) = batch.acked() {
@@ -291,7 +308,7 @@ impl<'a> ProducerCheck<'a> {
                 let copies = batch
                     .unacked()
                     .iter()
-                    .map(|it| stored.last[&(partition, *it)]);
+                    .map(|digest| stored.last[&(partition, *digest)]);
                 let later: Vec<i64> = copies.filter(|offset| *offset > first).collect();
                 // Work that a restarted application repeats is no retry.
                 if let Some(again) = later.first()
@@ -314,16 +331,20 @@ impl<'a> ProducerCheck<'a> {
     }
 
     fn settings(&self) -> impl Iterator<Item = Finding> {
-        let weak = self.batches.iter().find(|it| it.acks != -1).map(|it| {
-            self.finding(
-                FindingKind::WeakAcks,
-                format!(
-                    "acks={} can lose records in a failover of Apache Kafka: set acks=all",
-                    it.acks
-                ),
-            )
-        });
-        let plain = self.batches.iter().any(|it| !it.idempotent).then(|| {
+        let weak = self
+            .batches
+            .iter()
+            .find(|batch| batch.acks != -1)
+            .map(|batch| {
+                self.finding(
+                    FindingKind::WeakAcks,
+                    format!(
+                        "acks={} can lose records in a failover of Apache Kafka: set acks=all",
+                        batch.acks
+                    ),
+                )
+            });
+        let plain = self.batches.iter().any(|batch| !batch.idempotent).then(|| {
             self.finding(
                 FindingKind::NoIdempotence,
                 "a retry can repeat or reorder records: set enable.idempotence=true",
@@ -337,14 +358,12 @@ impl<'a> ProducerCheck<'a> {
     /// A partition may have had nothing to send. So a wait begins at the timestamp of the batch that
     /// ends it, or at an earlier error: some clients set new timestamps for a retry.
     fn outage(&self) -> Option<(Duration, usize)> {
-        let errors = self
-            .traffic
-            .incidents
-            .iter()
-            .filter(|it| it.client == self.client && it.kind != IncidentKind::Rebalance);
-        let errors: Vec<Duration> = errors.map(|it| it.at).collect();
+        let errors = self.traffic.incidents.iter().filter(|incident| {
+            incident.client == self.client && incident.kind != IncidentKind::Rebalance
+        });
+        let errors: Vec<Duration> = errors.map(|incident| incident.at).collect();
         let (mut last_acks, mut longest) = (HashMap::new(), None);
-        for batch in self.batches.iter().filter(|it| it.acked().is_some()) {
+        for batch in self.batches.iter().filter(|batch| batch.acked().is_some()) {
             let last_ack = last_acks
                 .insert(&batch.partition, batch.ended)
                 .unwrap_or_default();
@@ -366,8 +385,8 @@ impl<'a> ProducerCheck<'a> {
             }
             let since = since.max(last_ack);
             let mut faults = self.traffic.faults.iter().enumerate();
-            if let Some((index, fault)) = faults.find(|(_, it)| {
-                it.began < batch.ended && it.ended.is_none_or(|ended| ended >= since)
+            if let Some((index, fault)) = faults.find(|(_, fault)| {
+                fault.began < batch.ended && fault.ended.is_none_or(|ended| ended >= since)
             }) {
                 longest = longest.max(Some((
                     batch.ended.saturating_sub(since.max(fault.began)),

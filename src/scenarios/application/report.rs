@@ -151,6 +151,7 @@ impl Finding {
         self
     }
 
+    /// Adds the first [`EXAMPLES`] items as details.
     #[must_use]
     pub fn examples(self, all: impl IntoIterator<Item = String>) -> Self {
         all.into_iter().take(EXAMPLES).fold(self, Self::detail)
@@ -176,9 +177,9 @@ impl ClientSummary {
         let software = self
             .software
             .iter()
-            .map(|it| it.replace("apache-kafka-java", "Java"));
+            .map(|name| name.replace("apache-kafka-java", "Java"));
         let about: Vec<_> = software
-            .chain(self.groups.iter().map(|it| format!("group {it}")))
+            .chain(self.groups.iter().map(|group| format!("group {group}")))
             .collect();
         let name = Some(self.client_id.as_str())
             .filter(|id| !id.is_empty())
@@ -207,13 +208,13 @@ impl ClientSummary {
             let fault = &traffic.faults[fault];
             let cluster = fault
                 .election
-                .map(|it| format!(" (the cluster needed {})", moment(it)));
+                .map(|election| format!(" (the cluster needed {})", moment(election)));
             let together = traffic
                 .faults
                 .iter()
-                .filter(|it| it.began.abs_diff(fault.began) < AT_ONCE);
+                .filter(|other| other.began.abs_diff(fault.began) < AT_ONCE);
             let name = together
-                .map(|it| it.fault.to_string())
+                .map(|other| other.fault.to_string())
                 .collect::<Vec<_>>()
                 .join(" and ");
             let (seconds, cluster) = (ms / 1e3, cluster.unwrap_or_default());
@@ -231,7 +232,7 @@ impl ClientSummary {
 
 impl ApplicationReport {
     pub fn conclusion(&self) -> Conclusion {
-        match self.findings.first().map(|it| it.severity) {
+        match self.findings.first().map(|finding| finding.severity) {
             Some(Severity::Error) => Conclusion::Fail,
             Some(Severity::Unknown) => Conclusion::Unknown,
             Some(Severity::Warning) | None => Conclusion::Pass,
@@ -240,7 +241,10 @@ impl ApplicationReport {
 
     pub fn sections(&self) -> Vec<Section<'_>> {
         let mut left: Vec<&Finding> = self.findings.iter().collect();
-        let mut about = |subject: &str| left.extract_if(.., |it| it.subject == subject).collect();
+        let mut about = |subject: &str| {
+            left.extract_if(.., |finding| finding.subject == subject)
+                .collect()
+        };
         let mut sections = Vec::new();
         for client in &self.clients {
             sections.push(Section {
@@ -270,7 +274,7 @@ impl ApplicationReport {
         let first = faults
             .iter()
             .take(EXAMPLES)
-            .map(|it| format!("{} at {}", it.fault, moment(it.began)));
+            .map(|fault| format!("{} at {}", fault.fault, moment(fault.began)));
         let more = (faults.len() > EXAMPLES).then(|| format!("{} more", faults.len() - EXAMPLES));
         let faults = first
             .chain(more)
@@ -280,12 +284,12 @@ impl ApplicationReport {
             facts: vec![("faults", faults.unwrap_or_else(|| "none".into()))],
             findings: left,
         });
-        sections.retain(|it| !it.facts.is_empty() || !it.findings.is_empty());
+        sections.retain(|section| !section.facts.is_empty() || !section.findings.is_empty());
         sections
     }
 }
 
-/// `3.10 s`.
+/// Formats a time as `3.10 s`.
 pub fn moment(at: Duration) -> String {
     format!("{:.2} s", at.as_secs_f64())
 }
@@ -295,7 +299,7 @@ pub fn when(traffic: &Traffic, at: Duration) -> String {
     let fault = traffic
         .faults
         .iter()
-        .rfind(|it| it.began <= at)
+        .rfind(|fault| fault.began <= at)
         .map(|fault| {
             let word = if fault.ended.is_some_and(|ended| ended < at) {
                 "after"
@@ -307,12 +311,12 @@ pub fn when(traffic: &Traffic, at: Duration) -> String {
     format!("at {}{}", moment(at), fault.unwrap_or_default())
 }
 
-/// `12,403`.
+/// Formats a number with thousands separators: `12,403`.
 pub fn grouped(number: u64) -> String {
     indicatif::HumanCount(number).to_string()
 }
 
-/// `1 record`, `12,403 records`.
+/// A count with its noun: `1 record`, `12,403 records`.
 pub fn several(number: u64, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{} {noun}{plural}", grouped(number))

@@ -60,14 +60,17 @@ impl fmt::Display for Rule {
 }
 
 impl Side {
-    /// Topic names may contain dots, so the topic is the longest beginning that `exists`.
+    /// The longest prefix that `exists` as a topic, because topic names may contain dots. `None` if there is
+    /// none.
     pub fn topic(&self, exists: impl Fn(&str) -> bool) -> Option<&str> {
-        let mut beginnings =
-            std::iter::successors(Some(self.0.as_str()), |it| Some(it.rsplit_once('.')?.0));
+        let mut beginnings = std::iter::successors(Some(self.0.as_str()), |prefix| {
+            Some(prefix.rsplit_once('.')?.0)
+        });
         beginnings.find(|name| exists(name))
     }
 
-    /// Keys are compared as text, so the number 7 equals the string "7".
+    /// The record's key, or the selected JSON field of its value; `None` if that is missing or null. Keys are
+    /// compared as text, so the number 7 equals the string "7".
     pub fn key_of(&self, topic: &str, record: &Record) -> Option<Bytes> {
         let Some(path) = self.0[topic.len()..].strip_prefix('.') else {
             // A copy, because the key would keep its whole fetch response in memory.
@@ -107,6 +110,7 @@ fn place(key: Option<&Bytes>, (partition, offset): RecordPlace<'_>) -> String {
 }
 
 impl Rule {
+    /// Matches input and output records by key, and adds violations of the rule to `findings`.
     pub fn check(
         &self,
         traffic: &Traffic,
@@ -122,7 +126,9 @@ impl Rule {
                     .is_none_or(|end| offset < end)
             })
         });
-        let keyless = inputs.shift_remove(&None).map_or(0, |it| it.len() as u64);
+        let keyless = inputs
+            .shift_remove(&None)
+            .map_or(0, |records| records.len() as u64);
         let check = RuleCheck {
             rule: self,
             inputs,
@@ -262,7 +268,7 @@ impl<'a> RecordTimes<'a> {
             .batches
             .iter()
             .rev()
-            .filter_map(|it| Some(((&it.partition, it.acked()?), it)));
+            .filter_map(|batch| Some(((&batch.partition, batch.acked()?), batch)));
         let mut times = Self {
             traffic,
             commits: HashMap::new(),
@@ -284,13 +290,13 @@ impl<'a> RecordTimes<'a> {
         let groups = self.commits.get(partition)?.values();
         let passing = groups.map(|rising| {
             rising
-                .get(rising.partition_point(|it| it.offset <= offset))
+                .get(rising.partition_point(|commit| commit.offset <= offset))
                 .copied()
         });
         let passing: Vec<_> = passing.collect::<Option<_>>()?;
         passing
             .into_iter()
-            .max_by_key(|it| (it.transactional, it.at))
+            .max_by_key(|commit| (commit.transactional, commit.at))
     }
 
     fn ack(&self, (partition, offset): RecordPlace<'a>) -> Option<&'a SentBatch> {
@@ -304,22 +310,23 @@ impl<'a> RecordTimes<'a> {
         input: RecordPlace<'_>,
         outputs: &[RecordPlace<'a>],
     ) -> Option<Duration> {
-        let commit = self.commit(input).filter(|it| !it.transactional)?;
+        let commit = self.commit(input).filter(|commit| !commit.transactional)?;
         let acked = outputs
             .iter()
-            .filter_map(|it| Some(self.ack(*it)?.ended))
+            .filter_map(|output| Some(self.ack(*output)?.ended))
             .min()?;
         acked.checked_sub(commit.at)
     }
 
     fn story(&self, input @ (partition, offset): RecordPlace<'_>) -> String {
         let mut all = self.traffic.fetches.iter();
-        let fetch = all.find(|it| it.partition == *partition && it.offsets.contains(&offset));
-        let fetched = fetch.map_or("never fetched".into(), |it| {
+        let fetch =
+            all.find(|fetch| fetch.partition == *partition && fetch.offsets.contains(&offset));
+        let fetched = fetch.map_or("never fetched".into(), |fetch| {
             format!(
                 "fetched by {} at {}",
-                self.traffic.clients[it.client].id,
-                moment(it.at)
+                self.traffic.clients[fetch.client].id,
+                moment(fetch.at)
             )
         });
         let Some(commit) = self.commit(input) else {
@@ -329,8 +336,8 @@ impl<'a> RecordTimes<'a> {
             .traffic
             .faults
             .iter()
-            .find(|it| it.ended.is_none_or(|ended| ended >= commit.at));
-        let fault = fault.map(|it| format!(", {} at {}", it.fault, moment(it.began)));
+            .find(|fault| fault.ended.is_none_or(|ended| ended >= commit.at));
+        let fault = fault.map(|fault| format!(", {} at {}", fault.fault, moment(fault.began)));
         format!(
             "{fetched}, committed at {}{}",
             moment(commit.at),
@@ -340,11 +347,11 @@ impl<'a> RecordTimes<'a> {
 
     fn repetition(&self, key: Option<&Bytes>, outputs: &[RecordPlace<'a>]) -> String {
         let second @ (partition, offset) = outputs[1];
-        let sent = self.ack(second).map(|it| {
+        let sent = self.ack(second).map(|batch| {
             format!(
                 ", from {} {}",
-                self.traffic.clients[it.client].id,
-                when(self.traffic, it.sent)
+                self.traffic.clients[batch.client].id,
+                when(self.traffic, batch.sent)
             )
         });
         format!(

@@ -67,11 +67,11 @@ impl Run {
     }
 
     fn after(self, seconds: u64) -> Self {
-        self.with(|it| it.traffic.now += Duration::from_secs(seconds))
+        self.with(|run| run.traffic.now += Duration::from_secs(seconds))
     }
 
     fn expect(self, rule: &str) -> Self {
-        self.with(|it| it.options.rules.push(rule.parse().unwrap()))
+        self.with(|run| run.options.rules.push(rule.parse().unwrap()))
     }
 
     fn stored(mut self, topic: &str, letters: &str) -> Self {
@@ -79,7 +79,7 @@ impl Run {
         let log = self.topics.logs.get_mut(&partition(topic)).unwrap();
         let records: Vec<_> = (*end..)
             .zip(letters.chars())
-            .map(|(offset, it)| record(offset, &it.to_string()))
+            .map(|(offset, letter)| record(offset, &letter.to_string()))
             .collect();
         log.add_keys(topic, &records);
         log.batches.push(StoredBatch {
@@ -111,7 +111,7 @@ impl Run {
     }
 
     fn last(self, change: impl FnOnce(&mut SentBatch)) -> Self {
-        self.with(|it| change(it.traffic.batches.last_mut().unwrap()))
+        self.with(|run| change(run.traffic.batches.last_mut().unwrap()))
     }
 
     fn acked(self, letters: &str) -> Self {
@@ -180,7 +180,7 @@ impl Run {
     #[track_caller]
     fn finds(self, expected: &[FindingKind]) -> ApplicationReport {
         let report = self.report();
-        let kinds: Vec<_> = report.findings.iter().map(|it| it.kind).collect();
+        let kinds: Vec<_> = report.findings.iter().map(|finding| finding.kind).collect();
         assert_eq!(kinds, expected, "{:#?}", report.findings);
         report
     }
@@ -197,7 +197,7 @@ fn a_failed_record_must_be_stored_or_sent_again() {
     run().failed("a").stored("out", "a").finds(&[]);
     run()
         .failed("a")
-        .last(|it| it.transactional = true)
+        .last(|batch| batch.transactional = true)
         .finds(&[]);
 }
 
@@ -206,9 +206,9 @@ fn a_killed_client_cannot_retry() {
     let goes_on = run()
         .failed("a")
         .acked("b")
-        .last(|it| (it.timestamp_ms, it.sent) = (1, Duration::from_millis(1)));
+        .last(|batch| (batch.timestamp_ms, batch.sent) = (1, Duration::from_millis(1)));
     goes_on
-        .with(|it| it.traffic.now /= 2)
+        .with(|run| run.traffic.now /= 2)
         .fault(Fault::ApplicationKill)
         .finds(&[Unacked]);
     run().failed("a").fault(Fault::ApplicationKill).finds(&[]);
@@ -221,7 +221,7 @@ fn a_killed_client_cannot_retry() {
 
 #[test]
 fn a_deleted_topic_proves_no_loss() {
-    let deleted = |it: &mut Run| it.topics.logs.clear();
+    let deleted = |run: &mut Run| run.topics.logs.clear();
     run().failed("a").with(deleted).finds(&[Undecided]);
     run().failed("a").acked("a").with(deleted).finds(&[]);
 }
@@ -237,41 +237,44 @@ fn a_retry_may_store_a_batch_twice() {
     run()
         .acked("a")
         .acked("a")
-        .last(|it| it.connection = 1)
+        .last(|batch| batch.connection = 1)
         .finds(&[Duplicate]);
 }
 
 #[test]
-fn an_ack_of_the_leader_alone_may_be_lost() {
-    run().acked("a").last(|it| it.acks = 1).finds(&[WeakAcks]);
+fn a_record_acked_with_acks_1_may_be_lost() {
+    run()
+        .acked("a")
+        .last(|batch| batch.acks = 1)
+        .finds(&[WeakAcks]);
     run()
         .sent("a", BatchResult::Acked { offset: 0 })
-        .last(|it| it.acks = 1)
+        .last(|batch| batch.acks = 1)
         .finds(&[Lost, WeakAcks]);
 }
 
 #[test]
 fn options_decide_what_is_an_error() {
-    let plain = || run().acked("a").last(|it| it.idempotent = false);
+    let plain = || run().acked("a").last(|batch| batch.idempotent = false);
     assert_eq!(
         plain().finds(&[NoIdempotence]).conclusion(),
         Conclusion::Pass
     );
     assert_eq!(
         plain()
-            .with(|it| it.options.strict = true)
+            .with(|run| run.options.strict = true)
             .report()
             .conclusion(),
         Conclusion::Fail
     );
     let allowed = run()
         .failed("a")
-        .with(|it| it.options.allowed.push(Unacked));
+        .with(|run| run.options.allowed.push(Unacked));
     assert_eq!(allowed.report().conclusion(), Conclusion::Pass);
 }
 
 #[test]
-fn missing_evidence_is_named() {
+fn missing_evidence_is_reported() {
     assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
     run().acked("a").expect("in -> out").finds(&[Undecided]);
     let unharmed = run().acked("a").with(|run| run.options.needs_faults = true);
@@ -305,11 +308,11 @@ fn a_group_with_lag_must_fetch_after_a_fault() {
     at(2).after(30).finds(&[]);
     at(1)
         .after(30)
-        .with(|it| it.traffic.clients[0].left = left(30))
+        .with(|run| run.traffic.clients[0].left = left(30))
         .finds(&[]);
     at(1)
         .after(30)
-        .with(|it| it.traffic.clients[0].left = left(31))
+        .with(|run| run.traffic.clients[0].left = left(31))
         .finds(&[StuckGroup]);
 }
 
@@ -334,10 +337,10 @@ fn each_input_needs_its_output_before_its_commit() {
 }
 
 #[test]
-fn a_side_names_a_topic_and_a_json_field() {
+fn a_rule_operand_names_a_topic_and_a_json_field() {
     let Rule { input, .. } = "shop.orders.order.id->b".parse().unwrap();
     assert_eq!(
-        input.topic(|it| ["shop", "shop.orders"].contains(&it)),
+        input.topic(|name| ["shop", "shop.orders"].contains(&name)),
         Some("shop.orders")
     );
     let key = |id: &str| {
@@ -359,7 +362,10 @@ fn a_side_names_a_topic_and_a_json_field() {
 fn an_idle_producer_has_no_outage() {
     let outage = |created_ms| {
         let run = run().acked("a").fault(KILL).after(9).acked("b");
-        run.last(|it| it.timestamp_ms = created_ms).report().clients[0].outage_ms
+        run.last(|batch| batch.timestamp_ms = created_ms)
+            .report()
+            .clients[0]
+            .outage_ms
     };
     assert_eq!((outage(1_000), outage(10_000)), (Some(9_000.0), None));
 }
@@ -399,11 +405,11 @@ fn unfinished_work_and_removed_records_are_no_errors() {
     let behind = || run().expect("in -> out").stored("in", "ab").acked("a");
     behind().finds(&[MissingOutput]);
     behind()
-        .with(|it| it.topics.input_ends = [(partition("in"), 1)].into())
+        .with(|run| run.topics.input_ends = [(partition("in"), 1)].into())
         .finds(&[]);
     behind()
-        .with(|it| {
-            it.topics
+        .with(|run| {
+            run.topics
                 .logs
                 .get_mut(&partition("out"))
                 .unwrap()
@@ -411,7 +417,7 @@ fn unfinished_work_and_removed_records_are_no_errors() {
         })
         .finds(&[Undecided]);
     let retrying =
-        |it: &mut Run| (it.traffic.faults[0].ended, it.traffic.open_connections) = (None, 1);
+        |run: &mut Run| (run.traffic.faults[0].ended, run.traffic.open_connections) = (None, 1);
     run()
         .fault(KILL)
         .failed("a")

@@ -66,7 +66,11 @@ impl PartitionLog {
 
     pub fn add_keys(&mut self, topic: &str, records: &[Record]) {
         for (side, keys) in &mut self.keys {
-            keys.extend(records.iter().map(|it| (it.offset, side.key_of(topic, it))));
+            keys.extend(
+                records
+                    .iter()
+                    .map(|record| (record.offset, side.key_of(topic, record))),
+            );
         }
     }
 }
@@ -80,24 +84,33 @@ pub struct TopicReader {
 
 fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
     view.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|it| Partition {
+        topic.partitions.iter().map(|partition| Partition {
             topic: topic.name.as_str().into(),
-            index: it.index as i32,
+            index: partition.index as i32,
         })
     })
 }
 
+/// Merges two Metadata responses. For each partition, the higher leader epoch wins.
 pub fn newest(mut all: ClusterView, other: ClusterView) -> ClusterView {
     for topic in other.topics {
-        let Some(known) = all.topics.iter_mut().find(|it| it.name == topic.name) else {
+        let Some(known) = all
+            .topics
+            .iter_mut()
+            .find(|candidate| candidate.name == topic.name)
+        else {
             all.topics.push(topic);
             continue;
         };
         known.partitions.extend(topic.partitions);
-        known
-            .partitions
-            .sort_by_key(|it| (it.index, Reverse(it.epoch), it.leader.is_none()));
-        known.partitions.dedup_by_key(|it| it.index);
+        known.partitions.sort_by_key(|partition| {
+            (
+                partition.index,
+                Reverse(partition.epoch),
+                partition.leader.is_none(),
+            )
+        });
+        known.partitions.dedup_by_key(|partition| partition.index);
     }
     all
 }
@@ -124,22 +137,23 @@ impl TopicReader {
         }
     }
 
-    /// The high watermarks of the topics of the rules.
+    /// The high watermarks of the topics of the rules. Fails if they cannot be read in time.
     pub async fn rule_ends(
         &self,
         rules: &[Rule],
     ) -> Result<BTreeMap<Partition, i64>, ScenarioError> {
         until("the topics can be read", self.limit, async || {
             let view = self.view().await?;
-            self.ends(&view, |it| {
-                sides_in(rules, &view, &it.topic).next().is_some()
+            self.ends(&view, |partition| {
+                sides_in(rules, &view, &partition.topic).next().is_some()
             })
             .await
         })
         .await
     }
 
-    /// Returns false if the deadline passes first.
+    /// Waits until the high watermarks stop moving; false if the deadline passes first. Fails like
+    /// [`Self::rule_ends`].
     pub async fn wait_until_quiet(
         &self,
         rules: &[Rule],
@@ -157,13 +171,18 @@ impl TopicReader {
         Ok(false)
     }
 
+    /// Reads the logs and high watermarks that the checks need. Fails if they cannot be read in time.
     pub async fn read(&self, traffic: &Traffic, rules: &[Rule]) -> Result<Topics, ScenarioError> {
-        let fetched: BTreeSet<_> = traffic.fetches.iter().map(|it| &it.partition).collect();
+        let fetched: BTreeSet<_> = traffic
+            .fetches
+            .iter()
+            .map(|fetch| &fetch.partition)
+            .collect();
         let unsure = traffic
             .batches
             .iter()
-            .filter(|it| it.acked().is_none() || it.acks == 1);
-        let unsure: BTreeSet<_> = unsure.map(|it| &it.partition.topic).collect();
+            .filter(|batch| batch.acked().is_none() || batch.acks == 1);
+        let unsure: BTreeSet<_> = unsure.map(|batch| &batch.partition.topic).collect();
         until("the topics can be read", self.limit, async || {
             let (view, mut logs) = (self.view().await?, BTreeMap::new());
             for partition in partitions(&view) {
@@ -179,7 +198,9 @@ impl TopicReader {
                     logs.insert(partition, log);
                 }
             }
-            let ends = self.ends(&view, |it| fetched.contains(it)).await?;
+            let ends = self
+                .ends(&view, |partition| fetched.contains(partition))
+                .await?;
             Ok(Topics {
                 ends,
                 logs,

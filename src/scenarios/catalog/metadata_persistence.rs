@@ -137,7 +137,9 @@ async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, Un
         configs.insert(topic.name.to_string(), own?);
     }
     let offsets = committed_offsets(&run.context.recorder, addr, orders).await?;
-    let committed = offsets.iter().map(|it| (it.partition.1, it.offset));
+    let committed = offsets
+        .iter()
+        .map(|committed| (committed.partition.1, committed.offset));
     let committed = committed.collect();
     for offset in offsets {
         run.record(Event::Committed(offset));

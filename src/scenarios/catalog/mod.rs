@@ -63,7 +63,7 @@ pub struct UnknownScenario {
     pub word: String,
 }
 
-/// The scenario of this name. The error lists all names.
+/// Fails for an unknown name, with a list of all names.
 pub fn find(name: &str) -> Result<Scenario, UnknownScenario> {
     let found = ALL.iter().find(|scenario| scenario.name == name);
     found.copied().ok_or_else(|| UnknownScenario {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_foreign_cluster_is_broken() {
+    fn fault_scenarios_reject_foreign_and_single_node_clusters() {
         let dirs = crate::supervisor::UserDirs {
             data_home: "/".into(),
             runtime: None,

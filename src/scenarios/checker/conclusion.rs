@@ -44,10 +44,12 @@ impl Conclusion {
         }
     }
 
+    /// The name in capitals, such as `EXPECTED LOSS`.
     pub fn word(self) -> String {
         self.name().to_uppercase().replace('-', " ")
     }
 
+    /// The emoji in summaries.
     pub fn sign(self) -> &'static str {
         match self {
             Self::Pass => "✅",

@@ -11,12 +11,13 @@ use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{History, Phase, ProduceOutcome};
 
-/// `None` if no record was lost, or none may be. `strict` has the counts of the unchanged history.
+/// Checks the history again without the acks that the engine may lose. `None` if no record was lost, or no
+/// loss is allowed. `strict` has the counts of the unchanged history.
 pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict
         .lost
-        .filter(|lost| *lost > 0 && history.faults.iter().any(|it| it.proven.is_some()))?;
+        .filter(|lost| *lost > 0 && history.faults.iter().any(|fault| fault.proven.is_some()))?;
     let mut report = check_strictly(&without_lost_acks(history));
     report.counts = Counts {
         reordered: report.counts.reordered,
@@ -43,8 +44,10 @@ fn without_lost_acks(history: &History) -> History {
     let lost = facts
         .acked
         .iter()
-        .filter(|it| it.presence == PresenceOnReplicas::Missing);
-    let lost: HashSet<_> = lost.map(|it| facts.contents.values.id(it.index)).collect();
+        .filter(|acked| acked.presence == PresenceOnReplicas::Missing);
+    let lost: HashSet<_> = lost
+        .map(|value| facts.contents.values.id(value.index))
+        .collect();
     let after = history
         .phases
         .iter()
@@ -106,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn an_allowed_loss_is_counted_and_is_no_pass() {
+    fn an_allowed_loss_is_counted_and_does_not_pass() {
         let report = checked(killed(losing()), may_lose());
         assert_eq!(
             (report.verdict, report.counts.lost),

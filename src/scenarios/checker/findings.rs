@@ -137,7 +137,9 @@ impl CheckReport {
 
     /// The violations that are reported in detail, for all invariants.
     pub fn violations(&self) -> impl Iterator<Item = &Violation> {
-        self.invariants.iter().flat_map(|it| &it.anomalies)
+        self.invariants
+            .iter()
+            .flat_map(|invariant| &invariant.anomalies)
     }
 }
 

@@ -72,7 +72,8 @@ fn acks(history: &History) -> Vec<String> {
 /// The number of records that were acked in `from..to`.
 fn acked(history: &History, from: Micros, to: Micros) -> u64 {
     let attempts = history.attempts.iter();
-    let acked = attempts.filter(|it| it.is_acked() && (from..to).contains(&it.answered));
+    let acked =
+        attempts.filter(|attempt| attempt.is_acked() && (from..to).contains(&attempt.answered));
     acked.map(|attempt| u64::from(attempt.values.1)).sum()
 }
 

@@ -124,17 +124,24 @@ fn of_read(history: &History, read: &Read, place: ViolationLocation) -> RelatedE
 fn transactions(history: &History, place: ViolationLocation) -> Vec<RelatedEvent> {
     let all = history.transactions.iter();
     let Some(value) = place.value else {
-        let own = all.filter(|it| Some(it.input) == place.partition);
-        let own = place.moment.map(|moment| near(moment, own, |it| it.sent));
+        let own = all.filter(|transaction| Some(transaction.input) == place.partition);
+        let own = place
+            .moment
+            .map(|moment| near(moment, own, |transaction| transaction.sent));
         let own = own.into_iter().flatten();
-        return own.map(|it| of_transaction(history, it)).collect();
+        return own
+            .map(|transaction| of_transaction(history, transaction))
+            .collect();
     };
-    let wrote = |it: &&Transaction| {
-        it.values
+    let wrote = |transaction: &&Transaction| {
+        transaction
+            .values
             .iter()
             .any(|range| range.position(value).is_some())
     };
-    let transactions = all.filter(wrote).map(|it| of_transaction(history, it));
+    let transactions = all
+        .filter(wrote)
+        .map(|transaction| of_transaction(history, transaction));
     let reads = history.stable_reads.iter().filter_map(|read| {
         let offset = offset_of(&read.records, Some(value))?;
         let (node, name) = (read.node, history.name_of(read.partition));
@@ -179,9 +186,11 @@ fn groups(history: &History, place: ViolationLocation) -> Vec<RelatedEvent> {
         let has_records = read.records().is_some_and(|records| records.count() > 0);
         read.partition == partition && read.is_by_group() && has_records
     });
-    let commits = near(moment, commits, |it| it.answered).map(|it| of_commit(history, it));
-    let committed = near(moment, committed, |it| it.answered).map(|it| of_committed(history, it));
-    let reads = near(moment, reads, |it| it.answered).map(|it| of_read(history, it, place));
+    let commits =
+        near(moment, commits, |commit| commit.answered).map(|commit| of_commit(history, commit));
+    let committed = near(moment, committed, |offset| offset.answered)
+        .map(|offset| of_committed(history, offset));
+    let reads = near(moment, reads, |read| read.answered).map(|read| of_read(history, read, place));
     commits.chain(committed).chain(reads).collect()
 }
 

@@ -53,7 +53,7 @@ pub enum EventError {
     Over,
 }
 
-/// Checks that `event` can follow the events in `history`.
+/// Fails if `event` is inconsistent, exceeds a limit, or cannot follow the events in `history`.
 pub fn check(history: &History, event: &Event) -> Result<(), EventError> {
     if history.end.is_some() {
         return Err(EventError::Over);
@@ -217,7 +217,10 @@ fn check_fault(history: &History, event: &Event) -> Result<(), EventError> {
         Event::FaultEnded(ended) => (ended.fault, false),
         _ => return Ok(()),
     };
-    let begun = history.faults.iter().any(|it| it.began.fault == fault);
+    let begun = history
+        .faults
+        .iter()
+        .any(|recorded| recorded.began.fault == fault);
     match (begins, begun) {
         (true, true) => Err(EventError::SameFault(fault.0)),
         (false, false) => Err(EventError::NoFault(fault.0)),

@@ -343,7 +343,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_seconds_for_people() {
+    fn times_are_displayed_in_seconds() {
         assert_eq!(Micros(1_250_013).to_string(), "1.250013s");
         assert_eq!(Micros(5).since(Micros(7)), Duration::ZERO);
     }

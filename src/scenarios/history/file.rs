@@ -57,7 +57,8 @@ pub enum RecordingError {
 }
 
 impl<W: Write> Recording<W> {
-    /// Starts a history. Use [`io::sink`] as `out` if no file is wanted.
+    /// Starts a history. Use [`io::sink`] as `out` if no file is wanted. Fails if the header cannot be
+    /// written.
     pub fn new(out: W, header: Header) -> io::Result<Self> {
         let mut recording = Self {
             history: History::new(header.clone()),
@@ -70,6 +71,7 @@ impl<W: Write> Recording<W> {
         Ok(recording)
     }
 
+    /// Appends an event. Fails if it contradicts the history, or cannot be written.
     pub fn record(&mut self, event: Event) -> Result<(), RecordingError> {
         super::check::check(&self.history, &event)?;
         self.write(&event)?;
@@ -84,7 +86,7 @@ impl<W: Write> Recording<W> {
         &self.history
     }
 
-    /// Writes the closing line and returns the history.
+    /// Writes the closing line and returns the history. Fails if the write fails.
     pub fn finish(mut self) -> Result<History, RecordingError> {
         let closed = self.written;
         self.write(&ClosedLine { closed })?;
@@ -175,7 +177,8 @@ const CLOSED: &[u8] = b"{\"closed\":";
 /// Reads a history.
 ///
 /// If the closing line is missing, the scenario did not end normally, or the file was truncated.
-/// [`History::end`] is then `None`, even if the last event is [`Event::End`].
+/// [`History::end`] is then `None`, even if the last event is [`Event::End`]. Fails on an I/O error, an empty
+/// file, an invalid line or a wrong checksum.
 pub fn read_history(file: impl Read) -> Result<History, HistoryError> {
     let mut lines = Lines::new(file);
     let Some(first) = lines.next()? else {

@@ -44,7 +44,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// Why the engine does not promise an invariant.
+    /// Why the engine does not promise an invariant. `None` if it does.
     pub fn exception(&self, invariant: Invariant) -> Option<&str> {
         let mut excepted = self.engine.iter().flat_map(|engine| &engine.excepted);
         let found = excepted.find(|excepted| excepted.invariant == invariant);

@@ -192,7 +192,10 @@ impl History {
             let name = &topic.filter(|_| lifetime.contains(&response.at))?.name;
             let topic = response.topics.iter().find(|topic| topic.name == *name)?;
             let mut partitions = topic.partitions.iter();
-            Some((response, partitions.find(|it| it.partition == partition.1)?))
+            Some((
+                response,
+                partitions.find(|entry| entry.partition == partition.1)?,
+            ))
         })
     }
 
@@ -205,6 +208,7 @@ impl History {
         reused.map_or(Micros(0), |own| own.at)..self.deleted_at(topic).unwrap_or(Micros::MAX)
     }
 
+    /// `None` if the topic was not deleted.
     pub fn deleted_at(&self, topic: u32) -> Option<Micros> {
         let deleted = self.deleted.iter().find(|deleted| deleted.topic == topic);
         deleted.map(|deleted| deleted.at)

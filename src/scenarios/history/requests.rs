@@ -395,7 +395,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_become_one_run() {
+    fn consecutive_records_are_merged_into_one_range() {
         let mut records = Records::default();
         for (offset, value) in [(0, 5), (1, 6), (2, 8), (4, 9)] {
             records.push(offset, ValueId(value));
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_lasts_until_the_next() {
+    fn an_epoch_applies_up_to_the_start_offset_of_the_next() {
         let mut records = Records::default();
         for (offset, epoch) in [(0, 1), (3, 1), (5, 4)] {
             records.push_epoch(offset, epoch);

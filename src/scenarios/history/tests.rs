@@ -244,7 +244,7 @@ fn lines(file: &[u8]) -> Vec<String> {
 }
 
 #[test]
-fn a_history_survives_its_file() {
+fn a_history_round_trips_through_its_file() {
     let (history, file) = stored();
     assert_eq!(read_history(file.as_slice()).unwrap(), history);
     assert_eq!(history.faults[0].to_string(), "cut node-1 node-1..node-2");
@@ -252,7 +252,7 @@ fn a_history_survives_its_file() {
 }
 
 #[test]
-fn a_file_cut_between_lines_has_no_end() {
+fn a_file_truncated_between_lines_has_no_end_event() {
     let (history, file) = stored();
     let lines = lines(&file);
     for kept in 1..lines.len() {
@@ -262,7 +262,7 @@ fn a_file_cut_between_lines_has_no_end() {
 }
 
 #[test]
-fn a_file_cut_in_a_line_names_it() {
+fn a_file_truncated_within_a_line_reports_that_line() {
     let (_, file) = stored();
     assert_eq!(refusal(b""), "the file is empty");
     let cut = file.len() - 3;
@@ -279,7 +279,7 @@ fn a_file_cut_in_a_line_names_it() {
 }
 
 #[test]
-fn an_edited_file_is_noticed() {
+fn an_edited_file_is_detected() {
     let (_, file) = stored();
     let text = String::from_utf8(file).unwrap();
     let edited = text.replace("\"base\":0", "\"base\":1");
@@ -295,7 +295,7 @@ fn an_edited_file_is_noticed() {
 }
 
 #[test]
-fn another_version_and_other_text_are_refused() {
+fn another_format_version_or_file_type_is_rejected() {
     let (_, file) = stored();
     let text = String::from_utf8(file).unwrap();
     let later = text.replace("{\"version\":1", "{\"version\":2,\"new\":1");
@@ -309,7 +309,7 @@ fn another_version_and_other_text_are_refused() {
 }
 
 #[test]
-fn what_contradicts_itself_is_refused() {
+fn inconsistent_events_are_rejected() {
     let (_, file) = stored();
     let text = String::from_utf8(file).unwrap();
     let cases = [

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_says_what_it_is() {
+    fn a_value_header_round_trips() {
         for len in [0, 40, 41, 512, 10_000] {
             let bytes = encode_value(&header(), len);
             assert_eq!(bytes.len(), len.max(MIN_VALUE_LEN));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let sound = encode_value(&header(), 64);
         for bit in 0..sound.len() * 8 {
             let mut bytes = sound.clone();
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_value_is_corrupt_and_another_runs_is_foreign() {
+    fn a_truncated_value_is_corrupt_and_one_from_another_run_is_foreign() {
         let bytes = encode_value(&header(), 64);
         let kind = |bytes: &[u8], run| match parse_value(bytes, run) {
             ParsedValue::Unexpected(kind, _) => Some(kind),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn strange_bytes_are_told_apart() {
+    fn different_unrecognized_values_do_not_compare_equal() {
         assert_ne!(parse_value(b"a", 7), parse_value(b"b", 7));
         assert_eq!(parse_value(b"a", 7), parse_value(b"a", 7));
     }

@@ -21,6 +21,7 @@ impl ValueId {
     /// bits hold the lane's number.
     const SEQUENCE_BITS: u32 = 40;
 
+    /// Panics unless `lane` is below 2^24 and `sequence` below 2^40.
     pub fn of(lane: u32, sequence: u64) -> Self {
         assert!(
             sequence < 1 << Self::SEQUENCE_BITS && lane < 1 << 24,
@@ -118,13 +119,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_says_its_lane() {
+    fn a_value_id_encodes_its_lane() {
         assert_eq!(ValueId::of(3, 17).to_string(), "v3.17");
         assert_eq!(ValueId::of(3, 17).0 + 1, ValueId::of(3, 18).0);
     }
 
     #[test]
-    fn a_value_is_found_by_its_name() {
+    fn a_value_id_is_parsed_from_its_name() {
         let value = ValueId::of(3, 17);
         assert_eq!(ValueId::named(&value.to_string()), Some(value));
         for name in [
@@ -143,7 +144,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn sets_of_ranges_are_sets(
+        fn range_sets_behave_like_plain_sets(
             a in proptest::collection::vec((0u64..60, 0u64..9), 0..9),
             b in proptest::collection::vec((0u64..60, 0u64..9), 0..9),
         ) {

@@ -46,6 +46,7 @@ impl ClientProgress<'_> {
         }
     }
 
+    /// The client's longest gap; `None` if it had none.
     pub fn longest(&self, history: &History) -> Option<Interval> {
         let longest = self.gaps.iter().max_by_key(|gap| gap.length);
         Some(self.interval(history, longest?))

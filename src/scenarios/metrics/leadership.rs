@@ -56,7 +56,8 @@ impl LeaderLoss<'_> {
         self.fault.began.kind == FaultKind::Stop
     }
 
-    /// From the fault until a surviving node first names the new leader in a Metadata response.
+    /// From the fault until a surviving node first names the new leader in a Metadata response. `None` if no
+    /// response does.
     pub fn election(&self, history: &History) -> Option<Interval> {
         let named = history
             .metadata_of(self.partition)
@@ -70,8 +71,8 @@ impl LeaderLoss<'_> {
         Some(self.measured(history, self.began(), named))
     }
 
-    /// From the fault to the new leader's first ack. If the old leader still acked after the fault,
-    /// the outage begins with its last ack.
+    /// From the fault to the new leader's first ack. If the old leader still acked after the fault, the
+    /// outage begins with its last ack. `None` if no new leader acked.
     pub fn outage(&self, history: &History, acks: &Acks) -> Option<Interval> {
         let after = acks.after(self.partition, self.began());
         // Acks of the old leader can end the outage, too, if it was restarted and elected again.
@@ -253,11 +254,12 @@ impl Acks {
         acks.split_at(acks.partition_point(|ack| ack.at <= at))
     }
 
-    /// The last ack up to `at`, inclusive.
+    /// The last ack up to `at`, inclusive. `None` if there was none by then.
     pub fn last_until(&self, partition: TopicPartition, at: Micros) -> Option<Ack> {
         self.split(partition, at).0.last().copied()
     }
 
+    /// The partition's acks after `at`, sorted by time.
     pub fn after(&self, partition: TopicPartition, at: Micros) -> &[Ack] {
         self.split(partition, at).1
     }

@@ -62,7 +62,7 @@ impl Metrics {
         self.times.get(&metric)
     }
 
-    /// The value in the metric's unit: milliseconds or a count.
+    /// The value in the metric's unit: milliseconds or a count. `None` if it was not measured.
     pub fn value(&self, metric: Metric) -> Option<f64> {
         let time = self.times.get(&metric).map(|time| millis(time.length()));
         time.or_else(|| Some(*self.counts.get(&metric)? as f64))
@@ -72,7 +72,8 @@ impl Metrics {
 pub fn measure(history: &History) -> Metrics {
     let acks = Acks::of(history);
     let losses = leader_losses(history, &acks);
-    let (handed_over, failed): (Vec<_>, Vec<_>) = losses.iter().partition(|it| it.is_handover());
+    let (handed_over, failed): (Vec<_>, Vec<_>) =
+        losses.iter().partition(|loss| loss.is_handover());
     let outage = |loss: &&LeaderLoss<'_>| loss.outage(history, &acks);
     let times = [
         (Metric::Formation, node_times::formation(history)),

@@ -9,7 +9,7 @@ use crate::scenarios::history::{
     FaultKind, History, Micros, NodeChange, NodeEvent, TopicPartition,
 };
 
-/// From the first start of a node process to the first [`FORMED`] milestone.
+/// From the first start of a node process to the first [`FORMED`] milestone. `None` if either is missing.
 pub fn formation(history: &History) -> Option<Interval> {
     let formed = history.milestones.iter().filter(|one| one.what == FORMED);
     Some(Interval {

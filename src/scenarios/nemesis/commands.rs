@@ -59,7 +59,8 @@ impl fmt::Debug for FaultCommands {
 }
 
 impl FaultCommands {
-    /// `show` gets each command before it runs. `temp` is a directory for the commands' output.
+    /// Parses the file of `--fault-commands`. `show` gets each command before it runs. `temp` is a directory
+    /// for the commands' output. Fails for invalid TOML or an unknown placeholder.
     pub fn parse(
         text: &str,
         temp: PathBuf,
@@ -80,7 +81,7 @@ impl FaultCommands {
         Ok(Self { file, temp, show })
     }
 
-    /// Why a fault cannot be injected and undone.
+    /// Why a fault cannot be injected and undone. `None` if both commands exist.
     pub fn lacks(&self, kind: FaultKind) -> Option<&'static str> {
         self.pair(kind).err()
     }
@@ -163,7 +164,7 @@ impl RemoteNodes {
         }
     }
 
-    /// Opens the connections with which [`Self::inject`] proves a fault.
+    /// Opens the connections with which [`Self::inject`] proves a fault. Fails if a broker does not respond.
     pub async fn connect(&self, nodes: &[NodeId]) -> Result<Vec<(NodeId, Admin)>, CallError> {
         let mut connections = Vec::new();
         for node in nodes {
@@ -174,7 +175,8 @@ impl RemoteNodes {
         Ok(connections)
     }
 
-    /// Runs the command of a fault for all nodes at once, and returns the proof.
+    /// Runs the command of a fault for all nodes at once, and returns the proof. Fails if a command fails or
+    /// has no effect.
     pub async fn inject(
         &self,
         kind: FaultKind,
@@ -206,7 +208,8 @@ impl RemoteNodes {
         proof.await.map_err(|error| failed(&command, &error))
     }
 
-    /// Runs the undo for all nodes at once, even if it fails for some, and waits until they answer.
+    /// Runs the undo for all nodes at once, even if it fails for some, and waits until they answer. Returns
+    /// the first failure.
     pub async fn undo(&self, kind: FaultKind, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let undone = nodes.iter().map(|node| self.undo_one(kind, *node));
         join_all(undone).await.into_iter().collect()

@@ -29,7 +29,8 @@ pub struct NodeFiles {
 
 /// Writes `report.json`, `junit.xml` and `report.html`; creates the directory if it is missing.
 ///
-/// Each file is replaced atomically, so this may be called after each scenario.
+/// Each file is replaced atomically, so this may be called after each scenario. Fails if `dir` cannot be
+/// written.
 pub fn write(dir: &Path, report: &Report) -> io::Result<()> {
     make(dir)?;
     let json = format!("{:#}\n", full(report));
@@ -72,17 +73,17 @@ fn run_directory(dir: &Path, scenario: &str, number: usize) -> PathBuf {
     dir.join(scenario).join(format!("run-{number}"))
 }
 
-/// Creates the file for the history of a run. Call this before the run, so that the history can be
-/// read even if the scenario is killed.
+/// Creates the file for the history of a run. Call this before the run, so that the history can be read even
+/// if the scenario is killed. Fails if `dir` cannot be written.
 pub fn create_history(dir: &Path, scenario: &str, number: usize) -> io::Result<File> {
     let directory = run_directory(dir, scenario, number);
     make(&directory)?;
     create(&directory.join("history.jsonl"))
 }
 
-/// Copies the files of a scenario's `number`-th run beside its history, and stores their location
-/// in the run's report. Data directories are copied only if the run did not pass. Call this before
-/// the files of the cluster are removed.
+/// Copies the files of a scenario's `number`-th run beside its history, and stores their location in the
+/// run's report. Data directories are copied only if the run did not pass. Call this before the files of the
+/// cluster are removed. Fails if a file cannot be copied.
 pub fn keep(
     dir: &Path,
     number: usize,

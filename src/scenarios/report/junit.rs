@@ -100,7 +100,10 @@ fn status(invariant: &InvariantReport) -> TestCaseStatus {
 /// The first violation, and the total number of violations.
 fn violations(invariant: &InvariantReport) -> String {
     let first = invariant.anomalies.first();
-    let first = first.map_or_else(|| invariant.invariant.to_string(), |it| it.what.clone());
+    let first = first.map_or_else(
+        || invariant.invariant.to_string(),
+        |violation| violation.what.clone(),
+    );
     match invariant.broken {
         0 | 1 => first,
         times => format!("{first} ({times} violations)"),

@@ -106,7 +106,7 @@ impl ScenarioReport {
         self.runs.iter().map(|run| run.took).sum()
     }
 
-    /// The distribution of a metric over all runs that measured it.
+    /// The distribution of a metric over all runs that measured it. `None` if none did.
     pub fn distribution(&self, metric: Metric) -> Option<Distribution> {
         Distribution::of(self.runs.iter().filter_map(|run| run.metrics.value(metric)))
     }
@@ -122,8 +122,8 @@ impl ScenarioReport {
         self.runs.iter().flat_map(|run| run.check.violations())
     }
 
-    /// The directory with the saved files: the run's directory if there is only one run, or else
-    /// the scenario's directory.
+    /// The directory with the saved files: the run's directory if there is only one run, or else the
+    /// scenario's directory. `None` if no files were saved.
     pub fn kept(&self) -> Option<PathBuf> {
         match self.runs.as_slice() {
             [only] => only.kept.clone(),

@@ -32,7 +32,7 @@ pub fn value(metric: Metric, value: f64) -> String {
     }
 }
 
-/// `min 0.04s, p50 0.05s, p95 0.06s, max 0.07s`.
+/// Formats a distribution as `min 0.04s, p50 0.05s, p95 0.06s, max 0.07s`.
 pub fn distribution(metric: Metric, distribution: &Distribution) -> String {
     let show = |figure| value(metric, figure);
     format!(
@@ -44,7 +44,7 @@ pub fn distribution(metric: Metric, distribution: &Distribution) -> String {
     )
 }
 
-/// `1 run`, `2 runs`.
+/// A count with its noun: `1 run`, `2 runs`.
 pub fn several(number: usize, thing: &str) -> String {
     match number {
         1 => format!("1 {thing}"),
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn seconds_say_something() {
+    fn short_durations_get_a_third_decimal() {
         let shown = |micros| seconds(Duration::from_micros(micros));
         assert_eq!(shown(210_400), "0.21s");
         assert_eq!(shown(3_400), "0.003s");

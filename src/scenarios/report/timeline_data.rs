@@ -164,6 +164,7 @@ impl LoadSeries {
         load
     }
 
+    /// The number of records that all brokers acked in one time bin.
     pub fn total(&self, bin: usize) -> u32 {
         self.acked.iter().map(|row| row[bin]).sum()
     }

@@ -8,7 +8,7 @@ use crate::model::NodeId;
 use crate::scenarios::error::{Unmet, unmet};
 use crate::scenarios::history::NO_EPOCH;
 
-/// Checks that all nodes describe a topic alike, with a leader and a complete ISR for each partition.
+/// Fails unless all nodes describe a topic alike, with a leader and a complete ISR for each partition.
 pub fn in_sync(views: &[(NodeId, ClusterView)], topic: &str, partitions: u32) -> Result<(), Unmet> {
     let mut earlier: Vec<(NodeId, &TopicView)> = Vec::new();
     for (node, view) in views {
@@ -34,8 +34,8 @@ pub fn in_sync(views: &[(NodeId, ClusterView)], topic: &str, partitions: u32) ->
     Ok(())
 }
 
-/// Compares two descriptions of a topic. A node with an earlier version of Metadata may lack the topic's id and
-/// the leader epochs.
+/// Compares two descriptions of a topic. A node with an earlier version of Metadata may lack the topic's id
+/// and the leader epochs. Fails at the first other difference.
 pub fn check_same_topic(one: &TopicView, other: &TopicView) -> Result<(), Unmet> {
     let mut pairs = one.partitions.iter().zip(&other.partitions);
     if let Some((left, right)) = pairs.find(|(left, right)| !is_same_partition(left, right)) {
@@ -76,7 +76,8 @@ fn described(partition: &PartitionView) -> String {
 }
 
 /// Checks that all views have the same cluster id, a broker as the controller, and each broker with its port
-/// in `known`. Returns the addresses on other hosts, each with the node that lists it: a broker may have several.
+/// in `known`. Returns the addresses on other hosts, each with the node that lists it: a broker may have
+/// several. Fails at the first mismatch.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_in_a_topic_is_named() {
+    fn a_difference_in_a_topic_is_reported() {
         let check = |change: fn(&mut ClusterView)| {
             in_sync(&views(change), "orders", 1).map_err(|unmet| unmet.to_string())
         };

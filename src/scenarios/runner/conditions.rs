@@ -141,6 +141,7 @@ impl ScenarioRun {
         self.blocked = None;
     }
 
+    /// Waits until retention has advanced the log start offset of every replica of the topic.
     pub async fn records_expire(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until old records expire");
         until("old records expire", EXPIRY_TIMEOUT, async || {
@@ -178,9 +179,9 @@ impl ScenarioRun {
         .await
     }
 
-    /// Returns the log start of a node's replica, from the node's `/status`. If no records expire
-    /// in this scenario, returns 0 without a request, because other Kafka brokers have no
-    /// `/status`.
+    /// Returns the log start of a node's replica, from the node's `/status`. If no records expire in this
+    /// scenario, returns 0 without a request, because other Kafka brokers have no `/status`. Fails if the
+    /// node does not respond, or has no such replica.
     pub async fn log_start(&self, node: NodeId, topic: &str, partition: u32) -> Result<i64, Unmet> {
         let recorder = &self.context.recorder;
         let keeps = recorder.with_history(|history| history.header.minimum.keeps);
@@ -194,7 +195,7 @@ impl ScenarioRun {
         own.map(|own| own.log_start).ok_or_else(missing)
     }
 
-    /// Checks that no replica of the topic on these nodes has all acked records.
+    /// Fails if a replica of the topic on these nodes has all acked records, or a status cannot be read.
     pub async fn lack_records(&self, nodes: &[NodeId], topic: &LoadTopic) -> Result<(), Unmet> {
         for replica in self.partitions_of(nodes, topic).await? {
             let partition = TopicPartition(topic.number, replica.partition);
@@ -236,6 +237,7 @@ impl ScenarioRun {
         .await
     }
 
+    /// Each node's `/status`. Fails if a node gives no valid response in time.
     pub async fn node_statuses(&self) -> Result<Vec<NodeStatus>, Unmet> {
         let nodes = self.cluster.metrics.iter();
         let statuses = nodes.map(|(node, addr)| node_status(*node, *addr));
@@ -243,6 +245,7 @@ impl ScenarioRun {
     }
 }
 
+/// A node's `/status`. Fails if it gives no valid response in time.
 pub async fn node_status(node: NodeId, addr: SocketAddr) -> Result<NodeStatus, Unmet> {
     let answer = http::get(addr, "/status", ANSWER_TIMEOUT).await;
     let (_, body) = answer.map_err(|error| unmet!("{node}: {error}"))?;
@@ -373,6 +376,7 @@ impl ScenarioRun {
         .await
     }
 
+    /// Waits until every broker lists all brokers in its Metadata response.
     pub async fn all_listed(&self) -> Result<(), ScenarioError> {
         until("every broker lists all brokers", self.limit(), async || {
             let nodes = self.nodes();
@@ -420,6 +424,7 @@ impl ScenarioRun {
         Err(unmet!("the nodes report {leaders:?}"))
     }
 
+    /// Waits until every node serves `/metrics`.
     pub async fn metrics_answer(&self) -> Result<(), ScenarioError> {
         until("every metrics port answers", self.limit(), async || {
             for (node, addr) in &self.cluster.metrics {
@@ -456,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_complete_when_it_has_what_was_committed() {
+    fn a_replica_is_complete_when_it_has_all_committed_records() {
         let leader = replica(1, "leader", 10, &[1, 2]);
         let goal = high_watermarks(&[leader, replica(2, "follower", 4, &[1, 2])]);
         let says = |replica: NodeStatus| is_complete(&replica, &goal).map_err(drop);

@@ -50,7 +50,8 @@ impl ScenarioRun {
         }));
     }
 
-    /// Records a missed deadline as a failed expectation and lets the scenario go on.
+    /// Records a missed deadline as a failed expectation and lets the scenario go on. Returns any other
+    /// error.
     pub fn expect_in_time(&self, waited: Result<(), ScenarioError>) -> Result<(), ScenarioError> {
         match waited {
             Err(ScenarioError::TimedOut { what, within, last }) => {
@@ -71,9 +72,10 @@ impl ScenarioRun {
                 let mut all = history.attempts.iter();
                 !self.plan.engine.has(Capability::NoAckWithoutMajority)
                     && retry.identity.is_some()
-                    && all.any(|it| it.values == retry.values && !late(it.sent))
+                    && all.any(|other| other.values == retry.values && !late(other.sent))
             };
-            let ack = attempts.find(|it| it.is_acked() && late(it.sent) && !is_old(it));
+            let ack = attempts
+                .find(|attempt| attempt.is_acked() && late(attempt.sent) && !is_old(attempt));
             ack.map(|ack| unmet!("{} acked a record sent at {}", ack.broker, ack.sent))
         });
         self.expect(what, acked.map_or(Ok(()), Err));
@@ -81,7 +83,7 @@ impl ScenarioRun {
 
     /// Expects that a new producer gets its id from each broker, that a new group can start, and that the
     /// running groups end their rebalances, within the limit of a group's gap. All wait at once, because a
-    /// coordinator that is down makes each wait last until its deadline.
+    /// coordinator that is down makes each wait last until its deadline. A timeout is recorded, not returned.
     pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());

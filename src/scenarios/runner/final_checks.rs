@@ -202,8 +202,9 @@ impl ScenarioRun {
             let late = history
                 .attempts
                 .iter()
-                .filter(|it| it.partition == partition && it.sent >= since);
-            let ends = late.filter_map(|it| Some(it.acked()? + i64::from(it.values.1)));
+                .filter(|attempt| attempt.partition == partition && attempt.sent >= since);
+            let ends =
+                late.filter_map(|attempt| Some(attempt.acked()? + i64::from(attempt.values.1)));
             ends.max().unwrap_or(0)
         })
     }
@@ -301,8 +302,8 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Searches for the newest records of every partition on one node, and records the hits for the
-    /// checker.
+    /// Searches for the newest records of every partition on one node, and records the hits for the checker.
+    /// Fails if search is off.
     pub async fn search_newest(
         &self,
         topic: &LoadTopic,
@@ -315,8 +316,8 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Searches for all records of every partition on every node, until all are found or the
-    /// deadline has passed.
+    /// Searches for all records of every partition on every node, until all are found or the deadline has
+    /// passed. Fails if search is off.
     pub async fn search_all(
         &mut self,
         topic: &LoadTopic,
@@ -331,7 +332,7 @@ impl ScenarioRun {
             reads.extend(
                 searchers
                     .iter()
-                    .map(|it| it.read(partition, goal, deadline)),
+                    .map(|searcher| searcher.read(partition, goal, deadline)),
             );
         }
         for read in futures::future::join_all(reads).await {

@@ -16,7 +16,8 @@ const DRAINED: &str = "every record is acked or rejected";
 const LIMITS_FOR_BACKLOG: u32 = 6;
 
 impl ScenarioRun {
-    /// Prepares the clients of a topic and starts their load.
+    /// Prepares the clients of a topic and starts their load. Fails if no broker returns a producer id in
+    /// time.
     pub async fn load(
         &mut self,
         topic: &LoadTopic,
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backlog_extends_the_wait_but_not_for_ever() {
+    async fn a_backlog_extends_the_wait_up_to_a_limit() {
         assert_eq!(given_up_after(0).await, Duration::from_millis(5));
         assert_eq!(given_up_after(1).await, Duration::from_millis(30));
     }

@@ -132,7 +132,7 @@ impl RunPlan {
         request.saturating_sub(ATTEMPT_TIMEOUT) + 4 * self.round_trip
     }
 
-    /// Why a fault may lose acked records with this engine and these settings.
+    /// Why a fault may lose acked records with this engine and these settings. `None` if no loss is allowed.
     pub fn allowed_loss(&self) -> Option<String> {
         let may_lose = &self.engine.file()?.may_lose;
         let acks = (self.acks == Acks::One).then_some(("acks", "1"));
@@ -180,7 +180,8 @@ pub struct RunResult {
 /// Publishes the recorder of the running scenario, for progress displays.
 pub type CurrentRecorder = watch::Sender<Option<Recorder>>;
 
-/// Runs one scenario. The run stops early when `interrupt` turns true.
+/// Runs one scenario. The run stops early when `interrupt` turns true. Fails if the run cannot be set up or
+/// recorded; violations are part of the result.
 pub async fn run(
     plan: &RunPlan,
     scenario: Scenario,
@@ -267,7 +268,7 @@ async fn clean_up(
     let closed = run.cluster.close().await;
     warnings.extend(closed.err().map(|error| error.to_string()));
     if let Err(ScenarioError::Command { why, .. }) = &mut result {
-        why.extend(warnings.iter().flat_map(|it| ["\n  then: ", it]));
+        why.extend(warnings.iter().flat_map(|warning| ["\n  then: ", warning]));
     }
     let mut result = result?;
     result.warnings = warnings;

@@ -21,6 +21,7 @@ pub struct Placement {
 }
 
 impl Placement {
+    /// The same partition with other replicas.
     #[must_use]
     pub fn on(&self, replicas: &[NodeId]) -> Self {
         Self {
@@ -58,7 +59,8 @@ pub struct Mover {
 }
 
 impl Mover {
-    /// Asks a broker to move a partition. Returns when the target is stored.
+    /// Asks a broker to move a partition. Returns when the target is stored. Fails if the broker is
+    /// unreachable or rejects the reassignment.
     pub async fn start(&self, broker: NodeId, target: &Placement) -> Result<(), CallError> {
         self.reassign(broker, target, Some(&target.replicas)).await
     }
@@ -135,7 +137,8 @@ impl ScenarioRun {
         Ok(placements.collect())
     }
 
-    /// The voters of a partition's Raft group, according to a node's log.
+    /// The voters of a partition's Raft group, according to a node's log. Fails if the node does not respond,
+    /// or has no such replica.
     pub async fn voters(&self, node: NodeId, of: &Placement) -> Result<Vec<NodeId>, Unmet> {
         let mut replicas = node_status(node, self.cluster.metrics[&node])
             .await?
@@ -184,6 +187,7 @@ impl ScenarioRun {
         .await
     }
 
+    /// Reassigns partitions through `broker`, and waits until the new replicas are in sync.
     pub async fn move_replicas(
         &self,
         broker: NodeId,

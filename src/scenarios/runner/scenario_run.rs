@@ -27,6 +27,9 @@ const MAX_FAULT_DURATION: Duration = Duration::from_mins(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running scenario and its cluster.
+///
+/// Each method that waits for the cluster or reads from it fails with [`ScenarioError::TimedOut`] at its
+/// deadline, or with the error of a request or fault that it does not retry.
 #[derive(Debug)]
 pub struct ScenarioRun {
     pub plan: RunPlan,
@@ -108,8 +111,8 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Returns a node that has a replica of the partition and is not in `leaders`. The seed decides
-    /// which one.
+    /// Returns a node that has a replica of the partition and is not in `leaders`. The seed decides which
+    /// one. Fails if there is none.
     pub fn follower(
         &self,
         partition: TopicPartition,
@@ -169,12 +172,12 @@ impl ScenarioRun {
         self.nemesis.as_mut().ok_or_else(none)
     }
 
-    /// Asks every node for its current metadata.
+    /// Asks every node for its current metadata. Fails if a node does not respond.
     pub async fn views(&self) -> Result<Vec<(NodeId, ClusterView)>, Unmet> {
         self.views_of(None).await
     }
 
-    /// Asks every node for the metadata of these topics, or of all.
+    /// Asks every node for the metadata of these topics, or of all. Fails if a node does not respond.
     pub async fn views_of(
         &self,
         topics: Option<&[&str]>,
@@ -373,7 +376,8 @@ impl ScenarioRun {
         Ok([led, own])
     }
 
-    /// The log end of a node's replica as clients see it: the high watermark that the node returns.
+    /// The log end of a node's replica as clients see it: the high watermark that the node returns. Fails if
+    /// the fetch gets an error or no response.
     pub async fn log_end(
         &self,
         node: NodeId,

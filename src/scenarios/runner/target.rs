@@ -71,7 +71,8 @@ pub struct TargetCluster {
     events: JoinSet<()>,
 }
 
-/// The nodes for the history's header, which is written before the cluster is opened.
+/// The nodes for the history's header, which is written before the cluster is opened. Fails if a named
+/// cluster does not exist, or no bootstrap broker responds.
 pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
     match &plan.target {
         Target::Fresh(nodes) => Ok((1..=u64::from(*nodes)).map(NodeId).collect()),
@@ -84,7 +85,8 @@ pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
 }
 
 impl RunPlan {
-    /// Counts the nodes of an existing cluster, and measures its round trip time.
+    /// Counts the nodes of an existing cluster, and measures its round trip time. Fails if it is unreachable,
+    /// a node is not running, or a link is cut.
     pub async fn measure_target(&mut self) -> Result<(), ScenarioError> {
         let brokers: Vec<SocketAddr> = match &self.target {
             Target::Fresh(_) => return Ok(()),
@@ -133,7 +135,8 @@ async fn round_trip(addr: SocketAddr) -> Option<Duration> {
 }
 
 impl TargetCluster {
-    /// Starts the cluster or connects to it. From here on, node events are recorded.
+    /// Starts the cluster or connects to it. From here on, node events are recorded. Fails if it is
+    /// unreachable or does not become ready.
     pub async fn open(plan: &RunPlan, recorder: &Recorder) -> Result<Self, ScenarioError> {
         match &plan.target {
             Target::Fresh(nodes) => Self::fresh(plan, *nodes, recorder).await,
@@ -235,8 +238,8 @@ impl TargetCluster {
         self.events.shutdown().await;
     }
 
-    /// Stops and removes a cluster that was started for the scenario; leaves any other cluster
-    /// running.
+    /// Stops and removes a cluster that was started for the scenario; leaves any other cluster running. Fails
+    /// if the supervisor does not respond or exit.
     pub async fn close(self) -> Result<(), ControlError> {
         if let Some(guard) = self.guard {
             guard.release().await?;

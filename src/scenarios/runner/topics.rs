@@ -53,7 +53,9 @@ impl ScenarioRun {
         self.record(Event::Topic(Topic {
             at: self.now(),
             name: name.clone(),
-            partitions: replicas.map(|it| it.replicas.clone()).collect(),
+            partitions: replicas
+                .map(|partition| partition.replicas.clone())
+                .collect(),
             moves: plan == Replicas::Move,
         }));
         let topic = LoadTopic {
@@ -73,8 +75,8 @@ impl ScenarioRun {
     /// Creates a topic with a replica on every node, and returns its name. The topic is not
     /// recorded in the history.
     ///
-    /// With a replica on every node, the loss of a minority of the nodes leaves every partition a
-    /// majority of its replicas.
+    /// With a replica on every node, the loss of a minority of the nodes leaves every partition a majority of
+    /// its replicas. Fails if the controller is unreachable or rejects the topic.
     pub async fn create(
         &self,
         suffix: &str,
@@ -106,6 +108,7 @@ impl ScenarioRun {
         Ok(())
     }
 
+    /// Like [`Self::remove`], and records the deletion in the history.
     pub async fn delete(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.remove(&topic.name).await?;
         self.note_deleted(topic);
@@ -137,6 +140,7 @@ impl ScenarioRun {
         self.topic(&suffix, topic.partitions, &[]).await
     }
 
+    /// Deletes a topic, and waits until no node lists it.
     pub async fn remove(&self, name: &str) -> Result<(), ScenarioError> {
         self.ask_to_delete(name).await?;
         self.unlisted(name).await

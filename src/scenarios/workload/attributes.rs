@@ -30,6 +30,7 @@ pub fn key(value: ValueId) -> String {
     value.to_string()
 }
 
+/// The record header that repeats the record's timestamp, in milliseconds.
 pub fn header(timestamp: i64) -> Header {
     let text = Bytes::from(timestamp.to_string());
     (Bytes::from_static(SENT_MS), Some(text))
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_key_header_or_timestamp_is_noticed() {
+    fn a_changed_key_header_or_timestamp_is_detected() {
         let value = ValueId(7);
         let sent = Record {
             offset: 3,

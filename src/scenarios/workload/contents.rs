@@ -95,14 +95,16 @@ impl AbortedBatches {
         }
     }
 
+    /// Whether a batch belongs to an aborted transaction. Call it for each batch in offset order.
     pub fn has(&mut self, batch: &Bytes) -> bool {
         let Ok(header) = BatchHeader::parse(batch) else {
             return false;
         };
         let begun = self
             .transactions
-            .extract_if(.., |it| it.first_offset <= header.last_offset());
-        self.producers.extend(begun.map(|it| it.producer_id.0));
+            .extract_if(.., |aborted| aborted.first_offset <= header.last_offset());
+        self.producers
+            .extend(begun.map(|aborted| aborted.producer_id.0));
         if header.is_control() {
             // As in Java and librdkafka, a commit marker does not end an aborted transaction.
             if let Ok(Some(marker)) = Marker::parse(batch)
@@ -269,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_asked_for_counts() {
+    fn records_outside_the_requested_range_are_ignored() {
         let mut bytes = batch(10, 0..5);
         bytes.extend_from_slice(&batch(15, 5..9));
         let fetched = look(&bytes, 12, 17);
@@ -291,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_makes_a_batch_strange() {
+    fn a_batch_with_a_flipped_bit_is_recorded_as_unexpected() {
         let mut bytes = batch(0, 0..4);
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
@@ -343,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_without_a_readable_header_is_strange() {
+    fn a_batch_with_an_unreadable_header_is_recorded_as_unexpected() {
         let mut bytes = batch(0, 0..4);
         let end = bytes.len();
         bytes.extend_from_slice(&batch(4, 4..8));

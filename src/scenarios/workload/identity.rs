@@ -9,9 +9,9 @@ use crate::client::{CallError, ClientError};
 use crate::model::defaults::PROGRESS_TIMEOUT;
 use crate::scenarios::error::{ScenarioError, Unmet, until};
 
-/// A new producer id from the first of these brokers that returns one. Apache Kafka rejects the first
-/// request to each broker, while the broker gets a block of ids. `None` for acks=1, which allows no
-/// idempotence.
+/// A new producer id from the first of these brokers that returns one. Apache Kafka rejects the first request
+/// to each broker, while the broker gets a block of ids. `None` for acks=1, which allows no idempotence.
+/// Fails if no broker returns an id in time.
 pub async fn identity(
     context: &RunContext,
     brokers: impl IntoIterator<Item = &SocketAddr>,
@@ -33,6 +33,7 @@ pub async fn identity(
     .map(Some)
 }
 
+/// Sends InitProducerId to one broker. Fails if the request fails, or returns a negative id or epoch.
 pub async fn identity_from(
     context: &RunContext,
     addr: SocketAddr,

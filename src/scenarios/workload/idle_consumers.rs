@@ -43,7 +43,7 @@ impl IdleConsumers {
         }
     }
 
-    /// Writes a record, and waits until each consumer has it.
+    /// Writes a record, and waits until each consumer has it. Fails if a step takes longer than `limit`.
     pub async fn wake(mut self, limit: Duration) -> Result<(), ScenarioError> {
         let mut nodes = self.context.brokers.keys().cycle();
         until(

@@ -418,7 +418,8 @@ pub fn group_of(topic: &LoadTopic) -> String {
     format!("{}-readers", topic.name)
 }
 
-/// The offsets that a topic's group has committed, from the coordinator that `broker` reports.
+/// The offsets that a topic's group has committed, from the coordinator that `broker` reports. Fails if
+/// FindCoordinator or OffsetFetch fails.
 pub async fn committed_offsets(
     recorder: &Recorder,
     broker: SocketAddr,

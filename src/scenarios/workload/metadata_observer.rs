@@ -25,6 +25,7 @@ pub struct MetadataObserver {
 }
 
 impl MetadataObserver {
+    /// Polls the node's metadata until the task is aborted.
     pub async fn run(self) {
         let mut ticks = tokio::time::interval(ASK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -140,6 +141,7 @@ impl Leaders {
         }
     }
 
+    /// The partition's current leader; `None` if none is known.
     pub fn of(&self, partition: TopicPartition) -> Option<NodeId> {
         let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         table.get(&partition).and_then(|(_, leader)| *leader)
@@ -162,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lower_epoch_is_not_believed_again() {
+    fn a_leader_with_a_lower_epoch_is_ignored() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
         assert_eq!(leaders.of(partition), None);
         for (epoch, leader) in [(2, 1), (3, 2), (2, 1), (3, 3)] {
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_ended_leads_nothing_until_a_higher_epoch_says_so() {
+    fn an_exited_node_leads_again_only_in_a_higher_epoch() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
         leaders.note(partition, 2, NodeId(1));
         leaders.exited(NodeId(2));

@@ -128,6 +128,7 @@ pub struct LoadTopic {
 }
 
 impl LoadTopic {
+    /// The topic's partitions.
     pub fn all(&self) -> impl Iterator<Item = TopicPartition> + use<> {
         let number = self.number;
         (0..self.partitions).map(move |partition| TopicPartition(number, partition))
@@ -213,7 +214,8 @@ impl Workload {
         workload
     }
 
-    /// Prepares all clients of a topic; nothing is sent before [`Workload::begin`].
+    /// Prepares all clients of a topic; nothing is sent before [`Workload::begin`]. Fails if no broker
+    /// returns a producer id in time.
     pub async fn prepare(
         context: &RunContext,
         topic: &LoadTopic,

@@ -35,8 +35,9 @@ impl NewGroup {
         }
     }
 
-    /// Asks `broker` for the coordinator, joins, commits and leaves. After an error it can be repeated.
-    /// A wrong answer is recorded as a failed expectation. Returns when the member could have begun to read.
+    /// Asks `broker` for the coordinator, joins, commits and leaves. Returns the time at which the member
+    /// could have begun to read. A wrong response is recorded as a failed expectation. Fails if a request
+    /// before the leave fails, and can then be repeated.
     pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.
@@ -117,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_invented_a_lost_and_a_missing_offset_are_wrong() {
+    fn invented_lost_and_missing_committed_offsets_are_detected() {
         let found = BTreeMap::from([(0, None), (1, Some(500))]);
         assert_eq!(wrong_offset(&found, 1, None), None);
         assert_eq!(

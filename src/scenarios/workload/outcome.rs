@@ -45,7 +45,8 @@ pub enum AttemptDecision {
     GiveUp,
 }
 
-/// The error code and the base offset of the requested partition in a produce response.
+/// The error code and the base offset of the requested partition in a produce response. `None` if the
+/// response lacks the partition.
 pub fn produced(answer: &ProduceResponse, topic: &str, partition: u32) -> Option<(i16, i64)> {
     let topic = answer
         .responses
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_for_another_topic_or_partition_is_none() {
+    fn an_ack_for_another_topic_or_partition_does_not_count() {
         let partition = PartitionProduceResponse::default();
         let topic = TopicProduceResponse::default().with_partition_responses(vec![partition]);
         let answer = ProduceResponse::default().with_responses(vec![topic]);
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_got_in_is_unknown() {
+    fn an_attempt_that_may_have_been_appended_has_an_unknown_outcome() {
         for code in [-1, 5, 6, 7, 20] {
             assert!(
                 matches!(answered(code, -1), (ProduceOutcome::Unknown { .. }, _)),

@@ -40,6 +40,7 @@ pub struct LoadRate {
 }
 
 impl LoadRate {
+    /// The number of records that are due by `now` since the load began; 0 while the load is off.
     pub fn due(self, load: LoadState, now: Instant) -> u64 {
         let LoadState::On(since) = load else {
             return 0;
@@ -49,7 +50,7 @@ impl LoadRate {
         ((elapsed * self.per_second) as u64 + 1).min(self.most)
     }
 
-    /// When the `number`-th record is due, counted from 0.
+    /// When the `number`-th record is due, counted from 0. `None` before the load has begun.
     pub fn moment(self, load: LoadState, number: u64) -> Option<Instant> {
         let (LoadState::On(since) | LoadState::Stopped(since)) = load else {
             return None;
@@ -78,7 +79,7 @@ mod tests {
     };
 
     #[test]
-    fn records_are_due_at_their_times_whatever_happens() {
+    fn records_become_due_on_a_fixed_schedule() {
         let since = Instant::now();
         let at = |ms| since + Duration::from_millis(ms);
         assert_eq!(PACE.due(LoadState::Off, at(5)), 0);

@@ -52,7 +52,7 @@ pub struct ProgressSnapshot {
 }
 
 impl Recorder {
-    /// Begins a history and starts its clock.
+    /// Begins a history and starts its clock. Fails if the header cannot be written.
     pub fn begin(sink: HistorySink, header: Header) -> std::io::Result<Self> {
         let state = RecorderState {
             recording: Some(Recording::new(sink, header)?),
@@ -115,6 +115,7 @@ impl Recorder {
 
     /// How long a client must wait after a response with this `throttle_time_ms` (KIP-219). A pause that is
     /// longer than any allowed gap is recorded at once, because the load may end before the next request.
+    /// `None` if the client is not throttled.
     pub fn throttle(&self, throttle_time_ms: i32) -> Option<Duration> {
         let millis = u64::try_from(throttle_time_ms)
             .ok()
@@ -182,6 +183,7 @@ impl Recorder {
         })
     }
 
+    /// The number of records acked so far.
     pub fn acked(&self) -> u64 {
         self.0.acked.load(Ordering::Relaxed)
     }
@@ -212,7 +214,8 @@ impl Recorder {
         FaultNumber(self.0.faults.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Closes the history and returns it; later events are dropped.
+    /// Closes the history and returns it; later events are dropped. Fails if an event could not be recorded,
+    /// or the history is already closed.
     pub fn finish(&self) -> Result<History, RecordingError> {
         let (recording, failure) = {
             let mut state = self.state();
@@ -278,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_producer_id_and_a_long_throttle_time_are_noticed() {
+    fn a_repeated_producer_id_and_a_long_throttle_time_are_detected() {
         let mut header = HistoryBuilder::new().cut().header;
         let limit = Micros::of(Duration::from_secs(2));
         header.limits = Some(GapLimits {

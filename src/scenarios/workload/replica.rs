@@ -100,7 +100,8 @@ impl Replica<'_> {
         }
     }
 
-    /// The replica's high watermark, from a single fetch at `start`.
+    /// The replica's high watermark, from a single fetch at `start`. Fails if the fetch gets an error or no
+    /// response.
     pub async fn log_end(self, start: i64) -> Result<LogEnd, Unmet> {
         let connection = dial(self.context, self.node).await?;
         let sent = self.context.recorder.now();
@@ -273,8 +274,8 @@ async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, Unmet> {
     dialed.map_err(Unmet::from)
 }
 
-/// Checks that `leader` accepts writes: sends one record to partition 0 of a topic that is not in
-/// the history.
+/// Checks that `leader` accepts writes: sends one record to partition 0 of a topic that is not in the
+/// history. Fails if it is not acked.
 pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> Result<(), Unmet> {
     let value_header = ValueHeader {
         run: context.run,

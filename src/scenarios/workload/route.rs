@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_are_asked_in_turn() {
+    fn brokers_are_tried_in_rotation() {
         let mut route = route();
         let mut seen = Vec::new();
         for _ in 0..4 {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_broker_is_passed_over_while_another_is_not() {
+    fn an_unresponsive_broker_is_skipped_while_another_responds() {
         let mut route = route();
         let silence = |route: &mut BrokerRotation| {
             let addr = SocketAddr::from(([127, 0, 0, 1], 1));

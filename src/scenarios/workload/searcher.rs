@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hit_that_names_no_value_is_strange() {
+    fn a_hit_without_a_value_id_is_recorded_as_unexpected() {
         let found = vec![
             hit(0, 1, None),
             hit(0, 2, Some("x")),

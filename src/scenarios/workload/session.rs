@@ -255,7 +255,10 @@ impl Session {
             PendingEntry::new(recorder, self.commit(transaction.sent, why))
         });
         let request = self.producer.end(result);
-        let ended = self.transactions.call(request, |it| it.error_code).await;
+        let ended = self
+            .transactions
+            .call(request, |response| response.error_code)
+            .await;
         let answered = recorder.now();
         transaction.answered = Some(answered);
         if let Some(commit) = &mut commit {
@@ -310,7 +313,9 @@ async fn write(
 fn offset_code(answer: &TxnOffsetCommitResponse) -> i16 {
     let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
     let only = partitions.next();
-    only.map_or(ErrorCode::UNKNOWN_SERVER_ERROR.0, |it| it.error_code)
+    only.map_or(ErrorCode::UNKNOWN_SERVER_ERROR.0, |result| {
+        result.error_code
+    })
 }
 
 /// The outcome of a commit, for the transaction and for its offset.

@@ -99,7 +99,8 @@ impl Window {
         self.batches.push_back(batch);
     }
 
-    /// Returns the next batch to send and marks it as in flight.
+    /// Returns the next batch to send and marks it as in flight. `None` if no batch waits, or responses must
+    /// arrive first after a failure.
     pub fn launch(&mut self) -> Option<Batch> {
         if self.failed || (self.probing && self.flying() > 0) {
             return None;
@@ -115,6 +116,7 @@ impl Window {
         self.settle(first, AttemptDecision::Retry)
     }
 
+    /// Applies the result of an attempt to the batch that begins at `first`.
     pub fn settle(&mut self, first: u64, next: AttemptDecision) -> NextStep {
         let Some(place) = self.batches.iter().position(|batch| batch.first == first) else {
             return NextStep::None;
@@ -167,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn five_are_under_way_and_a_sixth_waits_for_room() {
+    fn at_most_five_batches_are_in_flight() {
         let mut window = window(5);
         assert!(!window.has_room());
         assert!(window.launch().is_none());
@@ -176,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_failure_all_are_awaited_and_the_first_goes_alone() {
+    fn after_a_failure_the_window_drains_and_retries_the_oldest_batch_alone() {
         let mut window = window(3);
         assert_eq!(window.settle(1, AttemptDecision::Retry), NextStep::None);
         assert!(window.launch().is_none(), "two are still under way");
@@ -194,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_batch_that_never_fits_ends_the_identity() {
+    fn repeated_sequence_errors_on_the_oldest_batch_force_a_new_producer_id() {
         let mut window = window(1);
         for _ in 1..MAX_SEQUENCE_ERRORS {
             assert_eq!(
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_goes_on_after_it_has_given_up_its_only_batch() {
+    fn a_producer_continues_after_it_has_given_up_its_only_batch() {
         let mut window = window(1);
         let next = window.settle(0, AttemptDecision::GiveUp);
         assert_eq!(next, NextStep::Elsewhere);
@@ -219,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_batch_that_does_not_fit_only_follows_from_the_first() {
+    fn sequence_errors_on_a_later_batch_do_not_reset_the_window() {
         let mut window = window(2);
         window.settle(0, AttemptDecision::Retry);
         for _ in 0..2 * MAX_SEQUENCE_ERRORS {

@@ -33,6 +33,7 @@ impl Supervisor {
         }
     }
 
+    /// Fails if the cluster is stopping.
     pub fn require_running(&self) -> Result<(), ControlError> {
         match self.stopping {
             None => Ok(()),

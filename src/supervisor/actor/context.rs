@@ -39,7 +39,8 @@ impl ControlContext {
         status
     }
 
-    /// Sends a command to the supervisor's event loop, and waits until it is handled.
+    /// Sends a command to the supervisor's event loop, and waits until it is handled. Fails if the command
+    /// fails, or the loop has ended.
     pub async fn command(&self, command: Command) -> Result<(), ControlError> {
         self.ask(|answer| Event::Command { command, answer }).await
     }

@@ -209,6 +209,7 @@ impl Supervisor {
         }
     }
 
+    /// The node's active disk fault, if it has one.
     pub fn disk_fault(&self, node: NodeId) -> Option<&ActiveFault> {
         self.faults
             .iter()

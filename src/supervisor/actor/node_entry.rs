@@ -116,6 +116,7 @@ impl NodeEntry {
         self.process.is_some()
     }
 
+    /// When a stopping process gets SIGKILL; `None` if no kill is scheduled.
     pub fn kill_at(&self) -> Option<Instant> {
         self.process.as_ref()?.kill_at
     }
@@ -155,6 +156,7 @@ impl NodeEntry {
         self.expect_exit(None);
     }
 
+    /// Marks the next exit as requested. The process is killed if it still runs at `kill_at`.
     pub fn expect_exit(&mut self, kill_at: Option<Instant>) {
         if let Some(process) = &mut self.process {
             process.stopping = true;
@@ -238,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_ends_where_it_began() {
+    fn resuming_restores_the_state_from_before_the_pause() {
         let mut node = running(7);
         for state in [NodeState::Starting, NodeState::Ready] {
             assert_eq!(node.state(), state);

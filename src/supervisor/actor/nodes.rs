@@ -75,7 +75,8 @@ impl Supervisor {
         }
     }
 
-    /// Starts a node that has no process.
+    /// Starts a node that has no process. Fails if a disk fault is changing its files, its port is taken, or
+    /// it cannot be spawned.
     pub fn start(&mut self, node: NodeId) -> Result<(), SpawnError> {
         if self.is_disk_busy(node) {
             return Err(SpawnError::DiskBusy(node));

@@ -77,13 +77,13 @@ impl Supervisor {
         running.map(|node| node.id).collect()
     }
 
-    /// The result, once the cluster was stopped and no node is running.
+    /// The result, once the cluster was stopped and no node is running. `None` until then.
     pub fn exit(&self) -> Option<SupervisorExit> {
         let exit = self.stopping.as_ref()?;
         self.running().is_empty().then(|| exit.clone())
     }
 
-    /// The earliest time at which [`Self::on_deadline`] has something to do.
+    /// The earliest time at which [`Self::on_deadline`] has something to do. `None` if nothing is scheduled.
     pub fn next_deadline(&self) -> Option<Instant> {
         let kills = self.nodes.iter().filter_map(NodeEntry::kill_at);
         let faults = self.faults.iter().filter_map(|active| active.ends_at);

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_file_names() {
+    fn cluster_names_must_be_valid_file_names() {
         for name in ["dev", "a.b_c-9", &"x".repeat(64)] {
             assert!(name.parse::<ClusterName>().is_ok(), "{name:?} was rejected");
         }

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_is_told_in_words() {
+    fn a_process_exit_has_a_readable_description() {
         assert_eq!(
             ProcessExit::Code(0).to_string(),
             "exit code 0 (stopped as requested)"

@@ -34,7 +34,7 @@ pub fn is_error(line: &str) -> bool {
     ERRORS.iter().any(|mark| line.contains(mark))
 }
 
-/// The last line of a log, safe to print.
+/// The last line of a log, safe to print. `None` if the log is empty or unreadable.
 pub fn last_line(path: &Path) -> Option<String> {
     let text = tail(path, 0).ok()?;
     text.lines()
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_this_life_are_shown_and_cannot_drive_a_terminal() {
+    fn errors_of_the_current_process_are_shown_with_control_characters_escaped() {
         let place = tempfile::tempdir().unwrap();
         let path = place.path().join("node.log");
         let old = "ERROR of another life\n";

@@ -118,7 +118,8 @@ pub struct SelectorContext<'a> {
 }
 
 impl Selector {
-    /// The selected nodes, sorted by id.
+    /// The selected nodes, sorted by id. Fails if a node does not exist, a needed leader is unknown, or too
+    /// few nodes qualify.
     pub fn resolve(&self, context: &SelectorContext) -> Result<Vec<NodeId>, ControlError> {
         let nodes = context.nodes;
         let majority = nodes / 2 + 1;
@@ -170,7 +171,7 @@ impl Selector {
         !matches!(self, Self::Nodes(_) | Self::All | Self::Any)
     }
 
-    /// Selects among all nodes, whatever their state.
+    /// Selects among all nodes, whatever their state. Fails like [`Self::resolve`].
     pub fn choose(
         &self,
         cluster: &str,
@@ -229,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn every_word_selects() {
+    fn each_selector_resolves_to_its_nodes() {
         assert_eq!(resolve("node-2", 3, None), Ok(vec![2]));
         assert_eq!(resolve("3,1,3", 3, None), Ok(vec![1, 3]));
         assert_eq!(resolve("leader", 3, Some(2)), Ok(vec![2]));
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_resolved_says_why() {
+    fn an_unresolvable_selector_reports_the_reason() {
         let missing = resolve("4", 3, None).unwrap_err();
         assert_eq!(
             missing.to_string(),
@@ -261,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_selectors_are_rejected() {
         for text in [
             "",
             "0",
@@ -280,7 +281,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_panics_and_what_is_read_is_written_the_same(text in ".{0,24}") {
+        fn parsing_never_panics_and_selectors_round_trip(text in ".{0,24}") {
             if let Ok(selector) = text.parse::<Selector>() {
                 prop_assert_eq!(selector.to_string().parse(), Ok(selector));
             }

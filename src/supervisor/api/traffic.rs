@@ -149,6 +149,7 @@ pub fn digest(record: &Record) -> u64 {
 }
 
 impl SentBatch {
+    /// The base offset; `None` if the batch was not acked.
     pub fn acked(&self) -> Option<i64> {
         match self.result {
             BatchResult::Acked { offset } => Some(offset),

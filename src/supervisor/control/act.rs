@@ -15,7 +15,8 @@ use crate::supervisor::api::{
     InjectedFault, NodeAction, NodeState, NodeView, Problem, SelectorContext,
 };
 
-/// Applies an action to nodes, and returns when it has taken effect.
+/// Applies an action to nodes, and returns when it has taken effect. Fails if the selector cannot be
+/// resolved, or the action has no effect in time.
 pub async fn act(
     context: &mut ControlContext,
     request: &ActionRequest,

@@ -20,7 +20,8 @@ const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between two rounds of Metadata requests.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
-/// The leader of the group that a selector refers to: a partition, or else the metadata group.
+/// The leader of the group that a selector refers to: a partition, or else the metadata group. `None` if no
+/// node reports a leader.
 pub async fn leader_for(selector: &Selector, status: &ClusterStatus) -> Option<NodeId> {
     ElectionGroup::of(selector).leader(status).await
 }
@@ -43,6 +44,7 @@ impl ElectionGroup {
         }
     }
 
+    /// `None` if no node reports a leader.
     pub async fn leader(&self, status: &ClusterStatus) -> Option<NodeId> {
         match self {
             Self::Metadata => metadata_leader(status),

@@ -14,8 +14,8 @@ use crate::supervisor::api::{
 /// Timeout until a process has started, or has exited after its grace period.
 pub const REAP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits until the nodes are ready. If less than a majority of the cluster is running, they cannot
-/// become ready. Then this only waits until their processes have started.
+/// Waits until the nodes are ready. If less than a majority of the cluster is running, they cannot become
+/// ready. Then this only waits until their processes have started. Fails on a timeout, or if a node exits.
 pub async fn wait_started(
     context: &mut ControlContext,
     nodes: &[NodeId],
@@ -36,8 +36,8 @@ pub async fn wait_started(
     exited.map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
 }
 
-/// Waits until a condition holds for all of these nodes. `what` ends the error message, such as
-/// "waited 3s for node-1 to pause".
+/// Waits until a condition holds for all of these nodes. `what` ends the error message, such as "waited 3s
+/// for node-1 to pause". Fails after `within`, or if the event loop has ended.
 pub async fn wait(
     context: &mut ControlContext,
     nodes: &[NodeId],

@@ -52,8 +52,9 @@ pub struct ControlSocket {
 }
 
 impl ControlSocket {
-    /// Binds the socket, and stores its path in the cluster's directory. The caller holds the cluster's
-    /// lock, so an existing file belongs to a supervisor that has exited.
+    /// Binds the socket, and stores its path in the cluster's directory. The caller holds the cluster's lock,
+    /// so an existing file belongs to a supervisor that has exited. Fails if no runtime directory is usable,
+    /// or the bind or the write fails.
     pub fn bind(
         user_dirs: &UserDirs,
         name: &ClusterName,

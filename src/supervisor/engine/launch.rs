@@ -92,7 +92,9 @@ impl NodeTemplates<'_> {
                 format!("{}@{address}:{port}", peer.0)
             }),
             port => {
-                let service = Service::ALL.into_iter().find(|it| it.name() == port);
+                let service = Service::ALL
+                    .into_iter()
+                    .find(|service| service.name() == port);
                 let port = service.and_then(|service| spec.ports.of(of).of(service));
                 port.expect("the plan has each port that the file uses")
                     .to_string()

@@ -34,12 +34,14 @@ impl NodePoller {
             polls.tick().await;
             let view = self.metadata(&mut broker).await.ok();
             let leader = match self.engine.file.ready.leader {
-                LeaderSource::Metadata => view.as_ref().and_then(|it| Some((it.controller?, 0))),
+                LeaderSource::Metadata => {
+                    view.as_ref().and_then(|view| Some((view.controller?, 0)))
+                }
                 LeaderSource::DescribeQuorum => self.quorum(&mut controller).await.ok().flatten(),
             };
             let state = PolledState {
                 not_ready: self.waits_for(view.as_ref()).await,
-                brokers: view.map(|view| view.brokers.iter().map(|it| it.id).collect()),
+                brokers: view.map(|view| view.brokers.iter().map(|broker| broker.id).collect()),
                 leader: leader.filter(|(id, _)| (1..=self.nodes as u64).contains(&id.0)),
             };
             if last.replace(state.clone()).as_ref() != Some(&state) {

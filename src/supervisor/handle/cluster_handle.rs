@@ -42,6 +42,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// shorter deadline for each node.
 const ACTION_TIMEOUT: Duration = Duration::from_mins(10);
 
+/// A client of a supervisor's control socket. Each request fails if the cluster is not running, or if its
+/// supervisor rejects the request or does not respond in time.
 #[derive(Debug, Clone)]
 pub struct ClusterHandle {
     name: ClusterName,
@@ -51,7 +53,8 @@ pub struct ClusterHandle {
     supervisor: Option<i32>,
 }
 
-/// The stored spec of a cluster, running or not.
+/// The stored spec of a cluster, running or not. Fails if the cluster does not exist, or its spec is
+/// unreadable.
 pub fn locate(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, ControlError> {
     let dir = find_dir(user_dirs, name)?;
     let spec = dir.load_spec();
@@ -59,8 +62,8 @@ pub fn locate(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, C
     spec.ok_or_else(|| no_cluster(name))
 }
 
-/// Deletes a stopped cluster with all its data. If only the log of its supervisor is left, deletes
-/// the log.
+/// Deletes a stopped cluster with all its data. If only the log of its supervisor is left, deletes the log.
+/// Fails if the cluster is running, does not exist, or cannot be removed.
 pub fn wipe(user_dirs: &UserDirs, name: &ClusterName) -> Result<(), ControlError> {
     if find(user_dirs, name).is_none() {
         let removed = std::fs::remove_file(user_dirs.supervisor_log(name));
@@ -146,13 +149,14 @@ impl ClusterHandle {
             .await
     }
 
+    /// Fails if the cluster is not ready within `timeout`.
     pub async fn wait_ready(&self, timeout: Duration) -> Result<ClusterStatus, ControlError> {
         let request = Request::WaitReady { timeout };
         self.request(&request, timeout + ANSWER_TIMEOUT).await
     }
 
-    /// Applies an action to nodes and waits until it has taken effect. After `lasting` it is
-    /// reverted.
+    /// Applies an action to nodes and waits until it has taken effect. After `lasting` it is reverted. Fails
+    /// if the selector cannot be resolved, or the action has no effect in time.
     pub async fn act(
         &self,
         action: NodeAction,
@@ -191,7 +195,8 @@ impl ClusterHandle {
         self.request(&Request::Activity, ANSWER_TIMEOUT).await
     }
 
-    /// Everything that the relays have recorded of the clients.
+    /// Everything that the relays have recorded of the clients. Fails if the cluster has no client relays, or
+    /// the recording is unreadable.
     pub async fn traffic(&self) -> Result<Traffic, ControlError> {
         let path: PathBuf = self.request(&Request::Traffic, READY_TIMEOUT).await?;
         let read = async {
@@ -286,7 +291,8 @@ impl ClusterHandle {
         probes.iter().flatten().count() >= status.nodes.len() / 2
     }
 
-    /// Stops the cluster and waits until its supervisor has exited.
+    /// Stops the cluster and waits until its supervisor has exited. Fails if it does not exit in time, or a
+    /// broker's port stays open.
     pub async fn down(&self) -> Result<(), ControlError> {
         let mut connection = self.dial().await?;
         let spec = self.dir.load_spec().ok().flatten();
@@ -457,7 +463,7 @@ pub struct FaultGuard {
 }
 
 impl FaultGuard {
-    /// Keeps the active faults when the connection is closed.
+    /// Keeps the active faults when the connection is closed. Fails if the supervisor does not respond.
     pub async fn release(mut self) -> Result<(), ControlError> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let connection = &mut self.connection;

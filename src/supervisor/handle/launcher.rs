@@ -45,7 +45,8 @@ pub enum StopOutcome {
     Hurried,
 }
 
-/// Launches a supervisor for `request`. It writes its own log to `log`.
+/// Launches a supervisor for `request`. It writes its own log to `log`. Fails if the spawn fails, or the
+/// request cannot be sent.
 pub async fn launch(
     spawner: &Spawner,
     request: &LaunchRequest,
@@ -86,7 +87,8 @@ impl SupervisorProcess {
         ControlError::new(ControlErrorCode::Bug, message).fact(how)
     }
 
-    /// Waits until the cluster is ready, and reports every event until then.
+    /// Waits until the cluster is ready, and reports every event until then. Fails if the start fails, or the
+    /// supervisor exits.
     pub async fn ready(
         &mut self,
         mut on_event: impl FnMut(&ClusterEvent),
@@ -102,7 +104,7 @@ impl SupervisorProcess {
         Err(self.exit_error().await)
     }
 
-    /// Detaches from the supervisor: the cluster keeps running.
+    /// Detaches from the supervisor: the cluster keeps running. Fails if the supervisor has closed its stdin.
     pub async fn detach(mut self) -> io::Result<()> {
         let stdin = self.stdin.as_mut();
         let stdin = stdin.expect("the pipe is open until `detach` or `stop`");
@@ -110,7 +112,8 @@ impl SupervisorProcess {
         stdin.flush().await
     }
 
-    /// Stops the cluster and waits until the supervisor has exited.
+    /// Stops the cluster and waits until the supervisor has exited. Fails if that takes longer than
+    /// [`EXIT_TIMEOUT`].
     pub async fn stop(self) -> Result<(), ControlError> {
         self.stop_or_kill(async || std::future::pending().await)
             .await
@@ -171,7 +174,7 @@ fn killed(status: ExitStatus) -> Option<ProcessExit> {
     matches!(exit, ProcessExit::Signal(signal) if is_sent(signal)).then_some(exit)
 }
 
-/// Reads the launcher's request from stdin.
+/// Reads the launcher's request from stdin. Fails if the first line is not a valid request.
 pub fn read_request() -> io::Result<LaunchRequest> {
     let mut line = String::new();
     std::io::stdin().read_line(&mut line)?;

@@ -62,15 +62,15 @@ fn best_copy(nodes: &[NodeStatus], group: &str) -> Option<(NodeId, i64)> {
     ends.max_by_key(|(_, end)| *end)
 }
 
-/// Creates the file `accept-loss`. The node's replicas then recover without the log entries that no
-/// replica has any more.
+/// Creates the file `accept-loss`. The node's replicas then recover without the log entries that no replica
+/// has any more. Fails if `data_dir` cannot be written.
 pub fn accept_loss(data_dir: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(data_dir)?;
     std::fs::write(data_dir.join(ACCEPT_LOSS), b"")
 }
 
-/// Renames the data directory of a node whose data the user gives up. The node must not be running.
-/// Returns the new path.
+/// Renames the data directory of a node whose data the user gives up. The node must not be running. Returns
+/// the new path. Fails if the directory is missing or cannot be renamed.
 pub fn set_data_aside(data_dir: &Path) -> std::io::Result<PathBuf> {
     let mut names = (1_u64..).map(|n| data_dir.with_extension(format!("given-up-{n}")));
     let aside = names.find(|path| !path.exists());

@@ -21,7 +21,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
 
     /// The next line without its line end, cut at [`MAX_LINE`]; `None` at the end of the source.
     ///
-    /// Cancel safe: a partly read line is kept for the next call.
+    /// Cancel safe: a partly read line is kept for the next call. Fails if the source cannot be read.
     pub async fn next(&mut self) -> std::io::Result<Option<String>> {
         loop {
             let chunk = self.source.fill_buf().await?;
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn long_lines_are_cut_and_the_next_is_whole() {
+    async fn a_long_line_is_truncated_and_the_next_is_intact() {
         let text = format!("one\n{}\nthree", "x".repeat(3 * MAX_LINE));
         let mut lines = Lines::new(text.as_bytes());
         assert_eq!(lines.next().await.unwrap().unwrap(), "one");

@@ -59,7 +59,7 @@ pub struct NodeProcess {
 }
 
 impl Spawner {
-    /// A spawner that runs our own executable.
+    /// A spawner that runs our own executable. Fails if its path cannot be determined.
     pub fn own() -> io::Result<Self> {
         std::env::current_exe().map(Self::of)
     }
@@ -73,7 +73,7 @@ impl Spawner {
         &self.program
     }
 
-    /// Spawns a node: `PROGRAM node --spec FILE`.
+    /// Spawns a node: `PROGRAM node --spec FILE`. Fails if the program cannot be executed.
     pub fn node(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let mut child = self
             .command()
@@ -97,7 +97,8 @@ impl Spawner {
         })
     }
 
-    /// Spawns a node of another engine: `PROGRAM exec-engine FILE`, see [`exec_engine`].
+    /// Spawns a node of another engine: `PROGRAM exec-engine FILE`, see [`exec_engine`]. Fails if the program
+    /// cannot be executed.
     pub fn engine(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let child = Command::new(&self.program)
             .arg("exec-engine")
@@ -120,7 +121,8 @@ impl Spawner {
 
     /// Spawns a supervisor: `PROGRAM supervise`, with pipes on stdin and stdout.
     ///
-    /// The supervisor starts in our process group, because a group leader cannot call `setsid`.
+    /// The supervisor starts in our process group, because a group leader cannot call `setsid`. Fails if the
+    /// program cannot be executed.
     pub fn supervisor(&self, log: File) -> io::Result<Child> {
         self.command()
             .arg("supervise")
@@ -138,8 +140,9 @@ impl Spawner {
     }
 }
 
-/// Formats the storage if necessary, then replaces this process by the engine. On Linux the kernel
-/// kills the engine when the supervisor exits, because `exec` keeps `PDEATHSIG`.
+/// Formats the storage if necessary, then replaces this process by the engine. On Linux the kernel kills the
+/// engine when the supervisor exits, because `exec` keeps `PDEATHSIG`. Returns only if the spec is invalid,
+/// the supervisor has exited, or formatting or `exec` fails.
 pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
     let spec: EngineCommand = unseal(&std::fs::read_to_string(spec)?).map_err(io::Error::other)?;
     platform::die_with_parent()?;
@@ -173,7 +176,7 @@ pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
 pub struct ExitWatcher(Child);
 
 impl ExitWatcher {
-    /// Runs a command of the user, and kills it after `limit`.
+    /// Runs a command of the user, and kills it after `limit`. Fails if the shell cannot be spawned.
     pub fn running(command: &str, limit: Duration) -> io::Result<Self> {
         let seconds = limit.as_secs().max(1);
         let timer = format!("trap 'kill $!; exit' TERM; sleep {seconds} & wait $! && kill -9 0");
@@ -181,8 +184,8 @@ impl ExitWatcher {
         Self::spawn(&script, command)
     }
 
-    /// Kills the process group that `leader` leads. `PDEATHSIG` exists on Linux only, and does not
-    /// reach the children of a process.
+    /// Kills the process group that `leader` leads. `PDEATHSIG` exists on Linux only, and does not reach the
+    /// children of a process. Fails if the shell cannot be spawned.
     pub fn killing_group_of(leader: &Child) -> io::Result<Self> {
         let pid = leader
             .id()
@@ -190,6 +193,8 @@ impl ExitWatcher {
         Self::spawn(r#"kill -s KILL -- "-$1""#, &pid.to_string())
     }
 
+    /// Spawns a shell that runs `script`, with `argument` as `$1`, when its stdin closes. Fails if the shell
+    /// cannot be spawned.
     pub fn spawn(script: &str, argument: &str) -> io::Result<Self> {
         shell(&format!("read cancelled && exit; {script}"))
             .args(["chronik-dev", argument])
@@ -199,7 +204,7 @@ impl ExitWatcher {
             .map_err(|error| io::Error::new(error.kind(), format!("{SHELL}: {error}")))
     }
 
-    /// Runs the script now, and waits for it.
+    /// Runs the script now, and waits for it. Fails only if the wait itself fails, whatever the exit code.
     pub async fn run(mut self) -> io::Result<()> {
         self.0.wait().await.map(drop)
     }
@@ -224,8 +229,9 @@ fn shell(script: &str) -> Command {
     command
 }
 
-/// Runs a shell command of the user. If the future is dropped, all processes of the command are
-/// killed. Those that it leaves running after its own exit stay: it may have started a broker.
+/// Runs a shell command of the user. If the future is dropped, all processes of the command are killed. Those
+/// that it leaves running after its own exit stay: it may have started a broker. Fails if the shell cannot be
+/// spawned.
 pub async fn shell_command(script: &str, stderr: File) -> io::Result<ExitStatus> {
     let mut child = shell(script).stderr(stderr).spawn()?;
     let watcher = ExitWatcher::killing_group_of(&child)?;
@@ -240,7 +246,8 @@ impl NodeProcess {
         self.child.id()
     }
 
-    /// Sends a signal, for another engine to its process group. Does nothing if the node has exited.
+    /// Sends a signal, for another engine to its process group. Does nothing if the node has exited. Fails if
+    /// the kernel refuses the signal.
     pub fn signal(&mut self, signal: Signal) -> io::Result<()> {
         if self.is_own_engine {
             return send(&self.child, signal);
@@ -260,7 +267,8 @@ impl NodeProcess {
         }
     }
 
-    /// Sends a signal to the process alone, not to its children. Does nothing if the node has exited.
+    /// Sends a signal to the process alone, not to its children. Does nothing if the node has exited. Fails
+    /// if the kernel refuses the signal.
     pub fn signal_parent(&self, signal: Signal) -> io::Result<()> {
         send(&self.child, signal)
     }
@@ -292,7 +300,7 @@ impl NodeProcess {
     }
 }
 
-/// Sends a signal to a child process. Does nothing if it was reaped.
+/// Sends a signal to a child process. Does nothing if it was reaped. Fails if the kernel refuses the signal.
 pub fn send(child: &Child, signal: Signal) -> io::Result<()> {
     match child.id() {
         Some(pid) => Ok(kill(Pid::from_raw(pid.cast_signed()), signal)?),

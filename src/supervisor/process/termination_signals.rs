@@ -14,7 +14,8 @@ pub struct TerminationSignals {
 }
 
 impl TerminationSignals {
-    /// After this call, SIGINT, SIGTERM and SIGHUP no longer end the process.
+    /// After this call, SIGINT, SIGTERM and SIGHUP no longer end the process. Fails if a handler cannot be
+    /// installed.
     pub fn listen() -> std::io::Result<Self> {
         let hangup = (!crate::platform::ignores_hangup()).then(|| signal(SignalKind::hangup()));
         Ok(Self {
@@ -34,7 +35,8 @@ impl TerminationSignals {
 }
 
 /// Undoes two things that this process and its children would inherit from its parent. A blocked SIGTERM
-/// prevents a graceful stop, and with an ignored SIGCHLD the kernel discards exit codes.
+/// prevents a graceful stop, and with an ignored SIGCHLD the kernel discards exit codes. Fails if the mask or
+/// the handler cannot be set.
 pub fn reset_inherited_signals() -> std::io::Result<()> {
     SigSet::empty().thread_set_mask()?;
     signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default()).map(drop)

@@ -44,8 +44,8 @@ pub fn has_terminal() -> bool {
 }
 
 impl UserCommand {
-    /// Spawns a program with its arguments, and with additional environment variables. They must
-    /// include a `CHRONIK_CLUSTER` that no other command has.
+    /// Spawns a program with its arguments, and with additional environment variables. They must include a
+    /// `CHRONIK_CLUSTER` that no other command has. Fails if the program cannot be executed.
     pub async fn spawn(
         words: &[OsString],
         environment: &[(&str, String)],
@@ -85,7 +85,7 @@ impl UserCommand {
         })
     }
 
-    /// Signals the command and the processes that it has started.
+    /// Signals the command and the processes that it has started. Fails if the shell that does so cannot run.
     pub async fn signal_all(&self, signal: Signal) -> io::Result<()> {
         match signaling_all(&self.child, signal)? {
             Some(watcher) => watcher.run().await,
@@ -93,8 +93,8 @@ impl UserCommand {
         }
     }
 
-    /// Waits until the command has exited, and kills what is left of its own process group. It can be
-    /// called again after a cancellation.
+    /// Waits until the command has exited, and kills what is left of its own process group. It can be called
+    /// again after a cancellation. Fails only if the wait itself fails, whatever the exit code.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         let own_group = self.child.id().filter(|_| self.group == ProcessGroup::New);
         let exit = self.child.wait().await;

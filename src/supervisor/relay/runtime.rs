@@ -10,6 +10,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 pub struct RelayRuntime(Option<Runtime>);
 
 impl RelayRuntime {
+    /// Starts a runtime with one worker thread. Fails if the operating system denies its resources.
     pub fn open(thread_name: &str) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)

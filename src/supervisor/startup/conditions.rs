@@ -155,6 +155,7 @@ impl StartConditions {
         self.required.max(1)
     }
 
+    /// How far the start has come, and what each node still waits for.
     pub fn progress(&self, observed: &ObservedStates) -> Progress {
         let goal = Self::goal(observed);
         let mut waits = BTreeMap::new();
@@ -318,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_formation_wants_every_link() {
+    fn the_first_start_requires_every_peer_link() {
         let one = facts(&[2, 3], None, None);
         let three = facts(&[2], None, None);
         let known = [(1, &one), (2, &one), (3, &three)];
@@ -331,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_leader_is_not_agreed_upon() {
+    fn startup_waits_for_a_node_that_follows_an_older_leader() {
         let new = facts(&[2, 3], Some((2, 5)), Some(9));
         let old = facts(&[1, 2], Some((1, 4)), Some(8));
         let conditions = StartConditions::new(3, AwaitedNodes::All, StartKind::First);
@@ -344,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_applies_what_the_leader_has_applied() {
+    fn startup_waits_until_all_nodes_reach_the_applied_index_of_the_leader() {
         let leader = facts(&[2, 3], Some((1, 1)), Some(4));
         let late = facts(&[1, 3], Some((1, 1)), Some(3));
         let conditions = StartConditions::new(3, AwaitedNodes::All, StartKind::First);
@@ -357,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_is_ready_without_the_rest_and_nobody_is_awaited_with_none() {
+    fn wait_quorum_needs_a_majority_and_wait_none_needs_no_node() {
         let mut up = facts(&[2], Some((1, 1)), Some(4));
         up.serving = true;
         up.brokers = Some(2);

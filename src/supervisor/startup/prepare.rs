@@ -38,7 +38,8 @@ pub struct PreparedCluster {
     pub notices: Vec<String>,
 }
 
-/// Claims the cluster's directory.
+/// Claims the cluster's directory. Fails if the request is invalid, the cluster is running, or the directory
+/// is unusable.
 pub fn take(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<ClaimedDir, StartError> {
     refuse_foreign(request)?;
     refuse_too_many_nodes(request)?;
@@ -72,9 +73,8 @@ fn check_name(path: &Path, spec: &ClusterSpec, request: &LaunchRequest) -> Resul
     })
 }
 
-/// Loads or creates the spec and leases the ports.
-///
-/// If this fails, a new directory that has no spec yet is removed again.
+/// Loads or creates the spec and leases the ports. Fails if the spec is unusable or contradicts the request,
+/// or a port is taken; a new directory without a spec is then removed.
 pub async fn prepare(
     user_dirs: &UserDirs,
     claimed: ClaimedDir,

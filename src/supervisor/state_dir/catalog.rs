@@ -19,8 +19,9 @@ pub fn find(user_dirs: &UserDirs, name: &ClusterName) -> Option<ClusterDir> {
     entry_at(&user_dirs.clusters().join(name.as_str()))
 }
 
-/// Links the name of the cluster in `path` to it, unless the name stands for a cluster already. The
-/// cluster may have been created with another data home. Does nothing if `path` has no cluster.
+/// Links the name of the cluster in `path` to it, unless the name stands for a cluster already. The cluster
+/// may have been created with another data home. Does nothing if `path` has no cluster. Fails if the link
+/// cannot be created.
 pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError> {
     let name = spec_in(path).and_then(|spec| spec.name.parse::<ClusterName>().ok());
     let Some(name) = name.filter(|name| find(user_dirs, name).is_none()) else {
@@ -38,7 +39,7 @@ pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError>
     )
 }
 
-/// All clusters of this user, running or stopped, sorted by name.
+/// All clusters of this user, running or stopped, sorted by name. Fails if their directory cannot be read.
 pub fn list(user_dirs: &UserDirs) -> Result<Vec<ClusterEntry>, DirectoryError> {
     let clusters = user_dirs.clusters();
     let entries = match std::fs::read_dir(&clusters) {
@@ -65,7 +66,8 @@ fn entry_at(path: &Path) -> Option<ClusterDir> {
     (dir.is_ours() && !link::is_stale(path) && !link::has_other_id(path)).then_some(dir)
 }
 
-/// Removes ephemeral clusters whose supervisor has exited. Returns their names.
+/// Removes ephemeral clusters whose supervisor has exited. Returns their names. Fails at the first one that
+/// cannot be removed.
 pub fn sweep(user_dirs: &UserDirs) -> Result<Vec<ClusterName>, DirectoryError> {
     let mut removed = Vec::new();
     for (name, claimed) in abandoned(user_dirs)? {
@@ -77,8 +79,8 @@ pub fn sweep(user_dirs: &UserDirs) -> Result<Vec<ClusterName>, DirectoryError> {
 
 /// Finds and locks ephemeral clusters whose supervisor has exited.
 ///
-/// Their directories have our marker and an ephemeral spec. They stay locked until the result is
-/// dropped.
+/// Their directories have our marker and an ephemeral spec. They stay locked until the result is dropped.
+/// Fails if a directory cannot be read or locked.
 pub fn abandoned(user_dirs: &UserDirs) -> Result<Vec<(ClusterName, ClaimedDir)>, DirectoryError> {
     let mut found = Vec::new();
     for entry in list(user_dirs)? {

@@ -46,7 +46,8 @@ impl ClaimedDir {
         &self.dir
     }
 
-    /// Ties the cluster's name to the id in its spec. Call this after the first spec was saved.
+    /// Ties the cluster's name to the id in its spec. Call this after the first spec was saved. Fails if the
+    /// id file cannot be written.
     pub fn store_id(&self) -> Result<(), DirectoryError> {
         link::store_id(&self.entry)
     }
@@ -77,7 +78,8 @@ impl ClaimedDir {
 
     /// Removes the directory with all data of the cluster, the link to it in [`UserDirs::clusters`], and the
     /// supervisor's log if that is empty. Then releases the lock. After [`ClusterDir::keep_logs`], the
-    /// directory stays with the nodes' logs.
+    /// directory stays with the nodes' logs. Fails if the directory lacks our marker, or a file cannot be
+    /// removed.
     pub fn wipe(self) -> Result<(), DirectoryError> {
         let path = self.dir.path();
         // If the directory or the link was removed by hand, a new cluster may have its path.
@@ -163,7 +165,8 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Claims the directory of a cluster. Creates it if there is none.
+/// Claims the directory of a cluster. Creates it if there is none. Fails if the cluster is stored elsewhere,
+/// or the directory is foreign or cannot be written.
 pub fn claim(
     user_dirs: &UserDirs,
     name: &ClusterName,
@@ -211,7 +214,8 @@ pub fn claim(
     }
 }
 
-/// Claims the directory of an existing cluster; `None` if it was removed meanwhile.
+/// Claims the directory of an existing cluster; `None` if it was removed meanwhile. Fails if its path cannot
+/// be resolved or opened.
 pub fn take_existing(
     user_dirs: &UserDirs,
     name: &ClusterName,

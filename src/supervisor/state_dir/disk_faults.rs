@@ -25,8 +25,9 @@ const QUOTA: &str = "quota";
 const FULL_QUOTA: u64 = (1 << 20) - 1;
 
 impl ClusterDir {
-    /// Changes the files of a node, and says what has changed. Blocks. Fails if the files cannot be
-    /// changed, or if the node has no file of the class that is to be damaged.
+    /// Changes the files of a node, and says what has changed. Blocks. Fails if the files cannot be changed,
+    /// or if the node has no file of the class that is to be damaged. `None` for a fault that the node
+    /// applies itself.
     pub fn break_disk(&self, node: NodeId, fault: DiskFault) -> io::Result<Option<String>> {
         let dir = self.node_data(node);
         match fault {
@@ -71,7 +72,7 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
     fs::rename(&new, path)
 }
 
-/// Whether a data directory has a non-empty file of every [`FileClass`].
+/// Whether a data directory has a non-empty file of every [`FileClass`]. Fails if it cannot be listed.
 pub fn has_all_classes(dir: &Path) -> io::Result<bool> {
     let files = files(dir)?;
     let found = |class: FileClass| {
@@ -153,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_class_is_damaged_in_a_file_of_its_own() {
+    fn damage_hits_a_file_of_the_requested_class() {
         let dir = tempfile::tempdir().unwrap();
         let names = [
             "groups/1/0.log",

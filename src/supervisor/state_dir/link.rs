@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use super::{DirectoryError, create_file, io_error, spec_in};
 
+/// Links a cluster's name to its directory. Fails if the name is taken, or the link or id file cannot be
+/// written.
 pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     remove_id(link)?;
     match std::os::unix::fs::symlink(directory, link) {
@@ -19,6 +21,7 @@ pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
 }
 
 /// Stores the id of the cluster that is in the linked directory now. Does nothing if `entry` is no link.
+/// Fails if the id file cannot be written.
 pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
     let spec = spec_in(entry).filter(|spec| entry.is_symlink() && !spec.ephemeral);
     let Some(id) = spec.map(|spec| spec.id.to_string()) else {
@@ -45,6 +48,7 @@ pub fn has_other_id(entry: &Path) -> bool {
     stored.is_some_and(|id| spec_in(entry).is_some_and(|spec| spec.id.to_string() != id))
 }
 
+/// Removes the link and its id file. Fails if the link is missing, or either cannot be removed.
 pub fn remove(link: &Path) -> Result<(), DirectoryError> {
     std::fs::remove_file(link).map_err(io_error("remove", link))?;
     remove_id(link)

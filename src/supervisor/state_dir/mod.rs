@@ -94,6 +94,8 @@ pub enum DirectoryError {
 }
 
 /// The directory of a cluster. The path is canonical.
+///
+/// Each method that creates or writes a file fails if that path cannot be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDir {
     path: PathBuf,
@@ -135,7 +137,7 @@ impl ClusterDir {
     }
 
     /// The warning for a cluster that has lost the data of every node. The nodes cannot tell that from a
-    /// first start.
+    /// first start. `None` for any other cluster.
     pub fn loss_of_all_data(&self) -> Option<String> {
         let spec = self.load_spec().ok().flatten()?;
         let is_empty = spec
@@ -163,6 +165,7 @@ impl ClusterDir {
         self.path.join(FORMED).exists()
     }
 
+    /// Records that the cluster has been ready once.
     pub fn set_formed(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(FORMED);
         create_file(&path)
@@ -170,7 +173,7 @@ impl ClusterDir {
             .map_err(io_error("create", &path))
     }
 
-    /// The control socket of the supervisor that runs, or that ran last.
+    /// The control socket of the supervisor that runs, or that ran last. Fails if none has stored its path.
     pub fn socket(&self) -> io::Result<PathBuf> {
         let path = std::fs::read(self.path.join(CONTROL))?;
         Ok(OsString::from_vec(path).into())
@@ -228,7 +231,8 @@ impl ClusterDir {
         }
     }
 
-    /// The stored spec; `None` if there is none.
+    /// The stored spec; `None` if there is none. Fails if it is unreadable or of another version, or both
+    /// copies are corrupt.
     pub fn load_spec(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         let path = self.spec_file();
         let text = match std::fs::read_to_string(&path) {
@@ -365,7 +369,8 @@ fn set_aside(path: PathBuf, source: SealError) -> DirectoryError {
     }
 }
 
-/// Creates a directory and its missing parents with mode 0700. An existing one is not changed.
+/// Creates a directory and its missing parents with mode 0700. An existing one is not changed. Fails if a
+/// parent cannot be written.
 pub fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
@@ -379,6 +384,7 @@ fn create_file(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
+/// Opens a file for appending, or creates it with mode 0600. Fails if the path cannot be written.
 pub fn open_log(path: &Path) -> io::Result<File> {
     OpenOptions::new()
         .append(true)

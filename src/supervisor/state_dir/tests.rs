@@ -48,7 +48,7 @@ fn taken(claim: ClaimResult) -> ClaimedDir {
 }
 
 #[test]
-fn a_directory_is_taken_once() {
+fn a_directory_cannot_be_claimed_twice() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let first = taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());
@@ -83,7 +83,7 @@ fn a_check_for_a_lock_never_makes_a_directory_busy() {
 }
 
 #[test]
-fn a_spec_survives_and_a_damaged_one_is_set_aside() {
+fn a_spec_round_trips_and_a_damaged_one_is_renamed() {
     let root = tempfile::tempdir().unwrap();
     let claimed = taken(claim(&user_dirs(root.path()), &name(), &DataLocation::Default).unwrap());
     let dir = claimed.dir();
@@ -134,7 +134,7 @@ fn a_foreign_directory_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_name_leads_to_one_directory() {
+fn a_cluster_name_maps_to_one_directory() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let chosen = DataLocation::Chosen(root.path().join("here"));
@@ -151,7 +151,7 @@ fn a_name_leads_to_one_directory() {
 }
 
 #[test]
-fn only_ephemeral_directories_of_the_dead_are_swept() {
+fn only_ephemeral_directories_without_a_supervisor_are_removed() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let claimed = taken(claim(&user_dirs, &name(), &DataLocation::Ephemeral).unwrap());

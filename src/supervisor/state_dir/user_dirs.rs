@@ -52,7 +52,7 @@ impl UserDirs {
         self.data_home.join("chronik-dev/supervisors")
     }
 
-    /// Opens the log of a detached supervisor for appending.
+    /// Opens the log of a detached supervisor for appending. Fails if the path cannot be written.
     pub fn open_supervisor_log(&self, name: &ClusterName) -> Result<File, UserDirError> {
         let path = self.supervisor_log(name);
         let parent = path.parent().expect("a joined path has a parent");
@@ -60,8 +60,8 @@ impl UserDirs {
         opened.map_err(|source| UserDirError::Io { path, source })
     }
 
-    /// The port locks. All supervisors of this user share them, whatever data directory they use,
-    /// unless `/tmp` cannot be written.
+    /// The port locks. All supervisors of this user share them, whatever data directory they use, unless
+    /// `/tmp` cannot be written. Fails if no lock directory can be opened.
     pub fn port_locks(&self) -> Result<PortLocks, LockError> {
         let mut roots = std::iter::once(shared_root()).chain(self.runtime_roots());
         let root = roots.find(|root| ensure_private(root).is_ok());
@@ -69,8 +69,8 @@ impl UserDirs {
         PortLocks::open(&root.unwrap_or_else(shared_root).join("ports"))
     }
 
-    /// A path for the control socket of the cluster in `directory`, in the first private directory
-    /// that can be used.
+    /// A path for the control socket of the cluster in `directory`, in the first private directory that can
+    /// be used. Fails if there is none.
     pub fn socket(&self, name: &str, directory: &Path) -> Result<PathBuf, UserDirError> {
         let file = socket_name(name, directory);
         let mut error = None;
@@ -111,8 +111,8 @@ fn shared_root() -> PathBuf {
     UserDirs::private_in(Path::new("/tmp"))
 }
 
-/// Creates a directory that only this user can access, or checks that an existing one is private and
-/// can be written.
+/// Creates a directory that only this user can access, or checks that an existing one is private and can be
+/// written. Fails if it is not, or cannot be created.
 pub fn ensure_private(path: &Path) -> Result<(), UserDirError> {
     let unusable = |source| UserDirError::Io {
         path: path.to_owned(),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_names_elsewhere_have_other_sockets() {
+    fn equal_names_in_different_directories_get_different_sockets() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let one = user_dirs.socket("dev", Path::new("/one")).unwrap();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtime_directory_too_deep_for_a_socket_is_passed_over() {
+    fn a_runtime_directory_too_long_for_a_socket_path_is_skipped() {
         let root = tempfile::tempdir().unwrap();
         let deep = root.path().join("d".repeat(100));
         let path = user_dirs(&deep).socket("dev", Path::new("/one")).unwrap();

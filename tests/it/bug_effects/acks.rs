@@ -14,17 +14,17 @@ async fn loses_in_a_partition(bug: &str) {
 }
 
 #[tokio::test]
-async fn ack_at_append() {
+async fn planted_bug_ack_at_append_is_visible_to_clients() {
     Box::pin(loses_in_a_partition("ack-at-append")).await;
 }
 
 #[tokio::test]
-async fn ack_when_deposed() {
+async fn planted_bug_ack_when_deposed_is_visible_to_clients() {
     Box::pin(loses_in_a_partition("ack-when-deposed")).await;
 }
 
 #[tokio::test]
-async fn ack_while_leaving() {
+async fn planted_bug_ack_while_leaving_is_visible_to_clients() {
     let cluster = infested("ack-while-leaving").await;
     let report = check_during(&cluster, replace_leader(&cluster, "stop")).await;
     assert!(report.counts.lost > Some(0), "no acked record was lost");
@@ -32,7 +32,7 @@ async fn ack_while_leaving() {
 }
 
 #[tokio::test]
-async fn ack_before_sync() {
+async fn planted_bug_ack_before_sync_is_visible_to_clients() {
     let cluster = infested("ack-before-sync").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
@@ -45,7 +45,7 @@ async fn ack_before_sync() {
 }
 
 #[tokio::test]
-async fn ack_without_majority() {
+async fn planted_bug_ack_without_majority_is_visible_to_clients() {
     let cluster = infested("ack-without-majority").await;
     cluster.create_topic("orders", 1).await;
     let alone = cluster.leader("orders", 0).await;
@@ -65,13 +65,13 @@ async fn ack_without_majority() {
     let log = consume::all(&cluster, "orders", 0).await;
     let found = log
         .iter()
-        .find(|record| record.value.as_ref().is_some_and(|it| *it == acked));
+        .find(|record| record.value.as_ref().is_some_and(|value| *value == acked));
     assert_eq!(found, None, "the log has the record that was acked alone");
     cluster.assert_no_panic();
 }
 
 #[tokio::test]
-async fn ack_as_follower() {
+async fn planted_bug_ack_as_follower_is_visible_to_clients() {
     let cluster = infested("ack-as-follower").await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;
@@ -89,7 +89,7 @@ async fn ack_as_follower() {
 }
 
 #[tokio::test]
-async fn offset_off_by_one_after_restart() {
+async fn planted_bug_offset_off_by_one_after_restart_is_visible_to_clients() {
     let cluster = infested("offset-off-by-one-after-restart").await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;

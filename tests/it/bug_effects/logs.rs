@@ -18,7 +18,7 @@ use crate::{offsets, produce};
 const GROUP: &str = "accounting";
 
 #[tokio::test]
-async fn dedupe_lost_on_failover() {
+async fn planted_bug_dedupe_lost_on_failover_is_visible_to_clients() {
     let cluster = infested("dedupe-lost-on-failover").await;
     let report = check_during(&cluster, replace_leader(&cluster, "kill")).await;
     let duplicated = report.counts.duplicated;
@@ -41,7 +41,7 @@ fn is_each_hundredth(report: &CheckReport, affected: u64) {
 }
 
 #[tokio::test]
-async fn last_record_dropped() {
+async fn planted_bug_last_record_dropped_is_visible_to_clients() {
     let cluster = infested("last-record-dropped").await;
     let report = check_load(&cluster, 1).await;
     is_each_hundredth(&report, report.counts.lost.unwrap());
@@ -49,7 +49,7 @@ async fn last_record_dropped() {
 }
 
 #[tokio::test]
-async fn value_corrupted() {
+async fn planted_bug_value_corrupted_is_visible_to_clients() {
     let cluster = infested("value-corrupted").await;
     let report = check_load(&cluster, 1).await;
     is_each_hundredth(
@@ -60,7 +60,7 @@ async fn value_corrupted() {
 }
 
 #[tokio::test]
-async fn wrong_partition() {
+async fn planted_bug_wrong_partition_is_visible_to_clients() {
     let cluster = infested("wrong-partition").await;
     let report = check_load(&cluster, 6).await;
     let astray = report.invariant(Invariant::NoPhantomRecords).broken;
@@ -69,7 +69,7 @@ async fn wrong_partition() {
 }
 
 #[tokio::test]
-async fn replica_diverges() {
+async fn planted_bug_replica_diverges_is_visible_to_clients() {
     let cluster = infested("replica-diverges").await;
     let report = check_load(&cluster, 1).await;
     let differ = report.invariant(Invariant::ReplicasConverge).broken;
@@ -78,7 +78,7 @@ async fn replica_diverges() {
 }
 
 #[tokio::test]
-async fn group_offset_rewinds() {
+async fn planted_bug_group_offset_rewinds_is_visible_to_clients() {
     let cluster = infested("group-offset-rewinds").await;
     cluster.create_topic("orders", 1).await;
     until("an offset is committed", async || {
@@ -116,7 +116,7 @@ async fn committed(cluster: &Cluster) -> Result<i64, CallError> {
 }
 
 #[tokio::test]
-async fn topic_lost_on_restart() {
+async fn planted_bug_topic_lost_on_restart_is_visible_to_clients() {
     let cluster = infested("topic-lost-on-restart").await;
     cluster.create_topic("orders", 1).await;
     cluster.run("kill all").await;
@@ -130,7 +130,7 @@ async fn topic_lost_on_restart() {
 }
 
 #[tokio::test]
-async fn epoch_stays() {
+async fn planted_bug_epoch_stays_is_visible_to_clients() {
     let cluster = infested("epoch-stays").await;
     cluster.create_topic("orders", 1).await;
     let first = cluster.leader("orders", 0).await;

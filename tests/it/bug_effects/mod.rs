@@ -64,7 +64,7 @@ async fn ask(cluster: &Cluster, node: NodeId) -> Result<Admin, String> {
 }
 
 #[tokio::test]
-async fn an_unknown_bug_is_a_usage_error_that_names_them_all() {
+async fn an_unknown_bug_name_is_a_usage_error_that_lists_all_bugs() {
     let words = ["up", "-d", "--ephemeral", "--set", "bug=no-such-bug"];
     let ran = User::new().call(&words).await;
     assert_eq!(ran.code, Some(2), "{ran}");

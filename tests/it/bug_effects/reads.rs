@@ -13,7 +13,7 @@ use crate::support::wait::until;
 const PARTITION: TopicPartition = TopicPartition(0, 0);
 
 #[tokio::test]
-async fn serve_before_own_commit() {
+async fn planted_bug_serve_before_own_commit_is_visible_to_clients() {
     let cluster = infested("serve-before-own-commit").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let action = async {
@@ -52,7 +52,7 @@ async fn high_watermark_goes_back(cluster: &Cluster) -> Option<(i64, i64)> {
 }
 
 #[tokio::test]
-async fn fetch_past_high_watermark() {
+async fn planted_bug_fetch_past_high_watermark_is_visible_to_clients() {
     let cluster = infested("fetch-past-high-watermark").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let alone = cluster.leader("orders", 0).await;
@@ -82,7 +82,7 @@ async fn fetch_past_high_watermark() {
 }
 
 #[tokio::test]
-async fn high_watermark_regresses() {
+async fn planted_bug_high_watermark_regresses_is_visible_to_clients() {
     let cluster = infested("high-watermark-regresses").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
@@ -97,7 +97,7 @@ async fn high_watermark_regresses() {
 }
 
 #[tokio::test]
-async fn fetch_skips_a_batch() {
+async fn planted_bug_fetch_skips_a_batch_is_visible_to_clients() {
     let cluster = infested("fetch-skips-a-batch").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
@@ -111,7 +111,7 @@ async fn fetch_skips_a_batch() {
 }
 
 #[tokio::test]
-async fn metadata_disagrees() {
+async fn planted_bug_metadata_disagrees_is_visible_to_clients() {
     let cluster = infested("metadata-disagrees").await;
     let topic = NewTopic {
         name: "orders".to_owned(),

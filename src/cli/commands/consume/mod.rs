@@ -79,6 +79,7 @@ impl Args {
     }
 }
 
+/// Prints a topic's records. Fails if no broker responds, or the topic or partition does not exist.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(read(printer, args))
 }
@@ -136,7 +137,7 @@ async fn leaderless(args: &Args, target: &Target) -> Failure {
     let is_read = |partition| args.partition.is_none_or(|wanted| wanted == partition);
     loop {
         let mut found = target.leaderless(&args.topic).await;
-        found.retain(|it| is_read(it.partition));
+        found.retain(|leaderless| is_read(leaderless.partition));
         if !found.is_empty() {
             return Failure::new(Exit::NotReady, "NO_ANSWER", no_leader(&found))
                 .hint(target.replicas_down());

@@ -50,12 +50,13 @@ impl<'a> Sink<'a> {
         }
     }
 
+    /// Whether the limit on the number of records is reached.
     pub fn is_full(&self) -> bool {
         self.left == 0
     }
 
-    /// Prints or collects records up to the limit. Returns the offset after the last of these
-    /// records.
+    /// Prints or collects records up to the limit. Returns the offset after the last one, or `None` if it
+    /// took none. Fails if stdout cannot be written.
     pub fn take(&mut self, partition: u32, records: &[Record]) -> Result<Option<i64>, Failure> {
         let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
         let records = &records[..records.len().min(wanted)];
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_is_filled_once() {
+    fn placeholders_in_record_data_are_not_expanded() {
         assert_eq!(filled("{value}"), "v{key}");
         assert_eq!(
             filled("{topic}/{partition}@{offset}\\t{key} {timestamp}"),
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_field_stays() {
+    fn an_unknown_placeholder_is_printed_unchanged() {
         assert_eq!(
             filled("{\"v\": \"{value}\"} {x} \\q {"),
             "{\"v\": \"v{key}\"} {x} \\q {"

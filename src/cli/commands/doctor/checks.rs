@@ -58,6 +58,7 @@ pub enum Severity {
 }
 
 impl Finding {
+    /// A check that found no problem.
     pub fn good(check: &'static str, text: impl Into<String>) -> Self {
         Self {
             check,
@@ -66,6 +67,7 @@ impl Finding {
         }
     }
 
+    /// Marks the finding as a problem, with a hint on how to fix it.
     pub fn fix(mut self, severity: Severity, fix: impl Into<String>) -> Self {
         let fix = Some(fix.into());
         self.problem = Some(Problem { severity, fix });
@@ -332,14 +334,14 @@ mod tests {
     }
 
     #[test]
-    fn the_larger_of_supervisor_and_node_sets_the_need() {
+    fn the_open_file_need_is_the_larger_of_supervisor_and_node() {
         assert_eq!(files_needed(1), files_needed(3));
         assert!(files_needed(16) > 240 * 5);
         assert!(files_needed(17) > MAX_CONNECTIONS);
     }
 
     #[test]
-    fn the_fix_fits_the_limit() {
+    fn the_open_file_hint_needs_root_only_above_the_hard_limit() {
         assert_eq!(file_limit(4000, 4000, 4000).problem, None);
         let within = fix(file_limit(1024, 8000, 4000)).unwrap();
         assert!(within.starts_with("ulimit -n 4000"), "{within}");
@@ -373,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn an_examination_looks_at_everything_and_leaves_nothing() {
+    fn doctor_runs_every_check_and_leaves_no_files() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let locks = user_dirs.port_locks().unwrap();

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_to_come_is_judged_by_where_it_will_be() {
+    fn a_missing_directory_is_checked_through_its_nearest_parent() {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(existing(&root.path().join("a/b")), root.path());
         assert_eq!(existing(root.path()), root.path());
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn space_goes_from_good_to_bad() {
+    fn severity_rises_as_free_space_falls() {
         let space = |free| free_space(Path::new("/data"), free);
         let severity = |free| space(free).problem.map(|problem| problem.severity);
         assert_eq!(severity(3 << 30), None);

@@ -32,6 +32,7 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
+/// Checks this machine. A bad finding sets the exit code; the call fails only if the checks cannot start.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     let plan_of = match find(&user_dirs(), &cluster.name) {

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_cannot_drive_the_terminal() {
+    fn control_characters_in_a_log_line_are_escaped() {
         let line = Line::new(NodeId(1), "a\u{1b}[2Jb", "");
         assert_eq!(line.show(Style::plain()), "node-1 | a\\u{1b}[2Jb");
     }

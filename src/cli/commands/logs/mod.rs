@@ -57,6 +57,7 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
+/// Prints the nodes' logs, merged by time. Fails if the cluster or a selected node does not exist.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     let spec = cluster.spec()?;

@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_differences_and_latencies_those_of_the_window() {
+    fn rates_and_latencies_are_computed_over_the_scrape_window() {
         let figures = digest(&story()).unwrap();
         assert!(figures.ready);
         assert_eq!(figures.role.as_deref(), Some("leader"));
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_window_tells_of_the_whole_life_and_says_so() {
+    fn an_idle_window_reports_the_latency_since_the_node_started() {
         let figures = digest(&story()).unwrap();
         let fetch = figures.fetch.latency.unwrap();
         assert_eq!(fetch.over, LatencyScope::SinceStart);
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_begins_anew() {
+    fn rates_ignore_scrapes_from_before_a_restart() {
         let mut shots = story();
         shots.push(shot(
             3.0,

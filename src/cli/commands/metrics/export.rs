@@ -26,6 +26,8 @@ const MANIFEST: &str = ".chronik-dev-export.json";
 /// the checksums to recognize files that the user edited.
 type Manifest = BTreeMap<String, u32>;
 
+/// Writes the Prometheus and Grafana files. Fails on an I/O error, or if it would overwrite a file of the
+/// user.
 pub fn run(directory: &Path, cluster: &str, nodes: &[(NodeId, NodePorts)]) -> CommandResult {
     let files = files(cluster, nodes);
     let manifest = read_manifest(directory)?;
@@ -159,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_targets_are_the_cluster_s() {
+    fn the_scrape_targets_are_the_nodes_of_the_cluster() {
         insta::assert_snapshot!(prometheus("dev", &nodes(9092)));
     }
 
@@ -175,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn our_own_files_are_written_again() {
+    fn an_export_overwrites_its_own_unchanged_files() {
         let home = tempfile::tempdir().unwrap();
         let directory = home.path().join("made/on/the/way");
         export(&directory, 9092).unwrap();
@@ -187,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_s_file_and_a_changed_one_stay() {
+    fn an_export_does_not_overwrite_foreign_or_edited_files() {
         for name in ["prometheus.yml", "grafana/chronik-dev.json", "README.md"] {
             let home = tempfile::tempdir().unwrap();
             let path = home.path().join(name);
@@ -206,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_manifest_vouches_for_nothing() {
+    fn with_a_damaged_manifest_no_differing_file_is_overwritten() {
         let home = tempfile::tempdir().unwrap();
         export(home.path(), 9092).unwrap();
         fs::write(home.path().join(MANIFEST), "{").unwrap();
@@ -215,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_made_is_told() {
+    fn a_directory_that_cannot_be_created_is_reported() {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("file");
         fs::write(&file, "").unwrap();

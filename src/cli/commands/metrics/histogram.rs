@@ -16,7 +16,8 @@ pub enum Quantile {
 }
 
 impl Histogram {
-    /// `None` if the counts do not ascend or the last bound is not infinite.
+    /// Takes pairs of upper bound and cumulative count. `None` if the counts do not ascend or the last bound
+    /// is not infinite.
     pub fn new(mut cumulated: Vec<(f64, f64)>) -> Option<Self> {
         cumulated.sort_by(|(one, _), (other, _)| one.total_cmp(other));
         let grows = cumulated.is_sorted_by(|(_, one), (_, other)| one <= other);
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quantile_lies_where_the_bucket_puts_it() {
+    fn a_quantile_is_interpolated_within_its_bucket() {
         let found = histogram(&[(1.0, 0.0), (2.0, 50.0), (4.0, 99.0), (INF, 100.0)]);
         assert_eq!(found.quantile(0.5), Some(Quantile::About(2.0)));
         assert_eq!(found.quantile(0.25), Some(Quantile::About(1.5)));
@@ -95,13 +96,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_has_no_quantile() {
+    fn an_empty_histogram_has_no_quantile() {
         let found = histogram(&[(1.0, 0.0), (INF, 0.0)]);
         assert_eq!(found.quantile(0.5), None);
     }
 
     #[test]
-    fn what_came_later_is_the_difference() {
+    fn since_subtracts_an_earlier_histogram() {
         let then = histogram(&[(1.0, 3.0), (INF, 4.0)]);
         let now = histogram(&[(1.0, 3.0), (INF, 9.0)]);
         assert_eq!(now.since(&then), Some(histogram(&[(1.0, 0.0), (INF, 5.0)])));
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_that_make_no_histogram_are_refused() {
+    fn invalid_buckets_are_rejected() {
         for buckets in [
             &[][..],
             &[(1.0, 1.0)],
@@ -124,7 +125,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_larger_share_has_no_smaller_quantile(
+        fn quantiles_are_monotonic(
             counts in proptest::collection::vec(0u32..9, 2..8),
             shares in (0.0..=1.0f64, 0.0..=1.0f64),
         ) {

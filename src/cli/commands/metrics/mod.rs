@@ -80,6 +80,7 @@ fn parse_over(text: &str) -> Result<Duration, String> {
     Ok(over)
 }
 
+/// Fails if the engine has no metrics or, except for `--export`, the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     let spec = cluster.spec_with(Capability::Metrics, "metrics")?;

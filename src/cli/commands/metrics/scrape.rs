@@ -42,6 +42,7 @@ impl Sample {
 }
 
 impl Scrape {
+    /// Parses the Prometheus text format. Fails at the first line that is not a sample, a comment or blank.
     pub fn parse(text: &str) -> Result<Self, BadLine> {
         let mut samples: HashMap<String, Vec<Sample>> = HashMap::new();
         for (position, line) in text.lines().enumerate() {
@@ -70,8 +71,9 @@ impl Scrape {
         self.samples(name, wanted).count()
     }
 
-    /// The current state, for a metric such as `chronik_metadata_role` that has one sample for each
-    /// state. The sample of the current state is 1, and its `label` contains the state.
+    /// The current state, for a metric such as `chronik_metadata_role` that has one sample for each state.
+    /// The sample of the current state is 1, and its `label` contains the state. `None` if no such sample is
+    /// set.
     pub fn chosen(&self, name: &str, label: &str) -> Option<&str> {
         let mut found = self.samples(name, &[]);
         found.find(|sample| sample.value > 0.0)?.label(label)
@@ -166,7 +168,7 @@ h_bucket{le=\"+Inf\"} 2
     }
 
     #[test]
-    fn what_is_no_sample_is_refused_with_its_line() {
+    fn an_invalid_sample_is_rejected_with_its_line() {
         for line in [
             "<html>",
             "a",
@@ -186,12 +188,12 @@ h_bucket{le=\"+Inf\"} 2
 
     proptest! {
         #[test]
-        fn no_text_panics(text in "[a-z{}=\",\\\\0-9 \n.+#é-]{0,60}") {
+        fn parsing_arbitrary_text_never_panics(text in "[a-z{}=\",\\\\0-9 \n.+#é-]{0,60}") {
             drop(Scrape::parse(&text));
         }
 
         #[test]
-        fn any_label_survives_its_escapes(value in ".{0,12}") {
+        fn escaped_label_values_round_trip(value in ".{0,12}") {
             let escaped = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
             prop_assume!(!escaped.contains('\r'));
             let scrape = Scrape::parse(&format!("a{{b=\"{escaped}\"}} 1")).unwrap();

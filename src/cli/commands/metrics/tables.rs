@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_terminal_gets_what_fits() {
+    fn a_narrow_terminal_gets_only_the_columns_that_fit() {
         let style = Style::on_a_terminal_of(80);
         let text = text("cluster dev, over 2s", &nodes(), style);
         insta::assert_snapshot!(console::strip_ansi_codes(&text));
@@ -234,26 +234,26 @@ mod tests {
     }
 
     #[test]
-    fn programs_get_every_figure() {
+    fn json_output_has_every_figure() {
         let data: Value = nodes().iter().map(json).collect();
         insta::assert_json_snapshot!(data);
     }
 
     #[test]
-    fn a_spark_is_as_high_as_its_value() {
+    fn sparkline_bars_scale_with_their_values() {
         assert_eq!(spark(&[0.0, 1.0, 700.0, 350.0]), "▁▂█▅");
         assert_eq!(spark(&[0.0, 0.0]), "▁▁");
         assert_eq!(spark(&[]), "");
     }
 
     #[test]
-    fn bytes_have_their_unit() {
+    fn byte_counts_are_formatted_with_a_unit() {
         let shown = [0.0, 999.0, 1500.0, 43e6, 2.5e9].map(bytes);
         assert_eq!(shown, ["0 B", "999 B", "1.5 kB", "43.0 MB", "2.5 GB"]);
     }
 
     #[test]
-    fn what_exceeds_the_bounds_says_so() {
+    fn a_quantile_above_the_last_bucket_is_shown_as_a_lower_bound() {
         let latency = Latency {
             p50: Quantile::About(0.001),
             p99: Quantile::MoreThan(2.5),

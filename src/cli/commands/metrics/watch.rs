@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_that_is_no_metrics_is_told_with_its_line() {
+    async fn an_invalid_metrics_response_is_reported_with_its_line() {
         assert!(answer("a 1\n").await.is_ok());
         let error = answer("<html>\n").await.unwrap_err();
         assert!(
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_is_not_there_is_silent_with_its_reason() {
+    async fn an_unreachable_node_is_reported_with_the_connection_error() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         drop(listener);

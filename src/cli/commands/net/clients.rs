@@ -31,6 +31,8 @@ pub struct RequestArgs {
 }
 
 impl RequestArgs {
+    /// The clients and requests that the fault applies to. Fails if `--topic` is given for an API without
+    /// topics.
     pub fn parse(&self) -> Result<(ClientEnds, RequestFilter), Failure> {
         if self.topic.is_some() && !self.api.has_topics() {
             return Err(
@@ -72,7 +74,8 @@ impl ClientEnds {
         })
     }
 
-    /// A role such as `leader` means the node that has it now.
+    /// Builds the fault; a role such as `leader` means the node that has it now. Fails if the selector is
+    /// invalid or cannot be resolved.
     pub async fn resolve(
         self,
         cluster: &Cluster,
@@ -94,6 +97,7 @@ impl ClientEnds {
     }
 }
 
+/// Parses a Kafka error code by name or number. Fails for an unknown one, and suggests a name.
 pub fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
     let wanted = text.to_uppercase();
     let known = || (-1..ERROR_CODES).filter_map(ErrorCode::of);

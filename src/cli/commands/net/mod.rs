@@ -154,6 +154,7 @@ enum RequestedFault {
     Clients(ClientEnds, ClientEffect),
 }
 
+/// Injects a network fault. Fails if it is invalid or has no effect, or the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let (fault, common) = match &args.what {
         NetCommand::Partition { groups, common } => {
@@ -275,7 +276,8 @@ pub enum FaultSyntaxError {
     Duration(#[from] DurationError),
 }
 
-/// Parses groups such as `1,2` and `3`. Nodes in different groups cannot reach each other.
+/// Parses groups such as `1,2` and `3`. Nodes in different groups cannot reach each other. Fails without
+/// groups, or for an invalid node id.
 pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxError> {
     if groups.is_empty() {
         return Err(FaultSyntaxError::NoGroups);
@@ -284,7 +286,7 @@ pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxEr
     Ok(LinkFault::Partition(parsed?))
 }
 
-/// Parses `1..3`: all bytes from node 1 to node 3 are dropped.
+/// Parses `1..3`: all bytes from node 1 to node 3 are dropped. Fails for any other form.
 pub fn cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
     let wrong = || FaultSyntaxError::Cut(ends.to_owned());
     let (from, to) = ends.split_once("..").ok_or_else(wrong)?;
@@ -294,7 +296,7 @@ pub fn cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
     })
 }
 
-/// Parses `1=2` and `200ms`: all bytes between nodes 1 and 2 are delayed.
+/// Parses `1=2` and `200ms`: all bytes between nodes 1 and 2 are delayed. Fails if either is malformed.
 pub fn slow(ends: &str, delay: &str) -> Result<LinkFault, FaultSyntaxError> {
     let ((a, b), delay) = (pair(ends)?, parse_duration(delay)?);
     Ok(LinkFault::Slow { a, b, delay })
@@ -324,7 +326,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_read() {
+    fn partition_groups_are_parsed() {
         let fault = partition(&["1,node-2", "3"]).unwrap();
         assert_eq!(fault.to_string(), "partition node-1,node-2 | node-3");
         assert_eq!(partition::<&str>(&[]), Err(FaultSyntaxError::NoGroups));
@@ -346,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_are_read() {
+    fn cuts_are_parsed() {
         let expected = LinkFault::Cut {
             from: NodeId(1),
             to: NodeId(3),
@@ -358,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_links_are_read() {
+    fn slow_links_are_parsed() {
         let expected = LinkFault::Slow {
             a: NodeId(1),
             b: NodeId(2),

@@ -23,7 +23,8 @@ impl Source {
         }
     }
 
-    /// The next line; `None` at the end. A generated line starts with `number`.
+    /// The next line; `None` at the end. A generated line starts with `number`. Fails if stdin cannot be
+    /// read.
     pub async fn next(&mut self, number: u64) -> std::io::Result<Option<Line>> {
         match self {
             Self::Lines(lines) => lines.recv().await.transpose(),
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_lose_their_ends_and_nothing_else() {
+    fn only_line_endings_are_stripped() {
         let mut input = &b"a\r\n\nb"[..];
         for line in ["a", "", "b"] {
             let read = read_line(&mut input).unwrap();
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_too_long_is_measured_and_passed_over() {
+    fn an_oversized_line_is_skipped_and_its_length_reported() {
         let mut input = vec![b'x'; 1_500_000];
         input.extend(b"\nnext\n");
         let mut input = &input[..];

@@ -69,6 +69,7 @@ pub struct Args {
     target: TargetArgs,
 }
 
+/// Produces stdin or generated records. Fails if the input cannot be read, or a record is not delivered.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let target = args.target.resolve(printer).await?;
@@ -227,7 +228,7 @@ impl ProduceRun {
                 }
                 Some(event) = self.producer.next(), if busy => self.note(printer, event),
                 found = &mut leaderless, if busy => {
-                    if found.iter().any(|it| self.producer.is_waiting_for(it.partition)) {
+                    if found.iter().any(|leaderless| self.producer.is_waiting_for(leaderless.partition)) {
                         self.leaderless = found;
                         return Ok(());
                     }

@@ -33,6 +33,7 @@ pub enum SizeChoice {
 }
 
 impl SizeChoice {
+    /// Sets the record and segment sizes of the plan.
     pub fn apply(self, mut plan: RunPlan) -> RunPlan {
         if self == Self::Small {
             plan.size = SMALL_SIZE as usize;
@@ -138,7 +139,8 @@ fn check_file(file: &Path) -> std::io::Result<()> {
 }
 
 impl Args {
-    /// The selected scenarios, each once. `all` adds them in the order of [`catalog::ALL`].
+    /// The selected scenarios, each once. `all` adds them in the order of [`catalog::ALL`]. Fails for an
+    /// unknown name.
     pub fn chosen(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
         let mut chosen = Vec::new();
         for name in &self.names {
@@ -302,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn all_extended_has_small_segments_too() {
+    fn all_with_extended_also_runs_with_small_segments() {
         let sizes = |words: &str, scenario| args(words).sizes(scenario);
         let (asked, small) = (SizeChoice::Asked, SizeChoice::Small);
         let all = "all --extended";
@@ -322,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn all_names_the_scenarios_that_do_not_fit_the_cluster() {
+    fn scenario_all_lists_the_scenarios_that_it_skips() {
         let count = |words: &str| {
             let args = args(words);
             (
@@ -346,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn only_chaos_takes_a_length() {
+    fn only_chaos_accepts_a_duration() {
         let lasting = |words: &str| {
             let args = args(words);
             args.lasting(&args.chosen(&plan(&args)).unwrap())

@@ -68,6 +68,7 @@ struct EngineResult {
     memory_mb: Option<u64>,
 }
 
+/// Runs one scenario on each engine. Fails if an engine is not installed or cannot run the scenario.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let mut plans = Vec::new();
     for name in &args.engine {
@@ -95,8 +96,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let outcome = Outcome::new(data).with_text(table(args.scenario, &results));
     let worst = results
         .iter()
-        .map(|it| &it.report)
-        .max_by_key(|it| it.conclusion());
+        .map(|result| &result.report)
+        .max_by_key(|report| report.conclusion());
     Ok(match worst.and_then(error) {
         Some(failure) => outcome
             .with_warnings(vec![failure.message.clone()])
@@ -181,7 +182,7 @@ impl EngineResult {
     /// The value of the first scenario that measured it.
     fn millis(&self, metric: Metric) -> Option<f64> {
         let mut scenarios = self.report.scenarios.iter();
-        scenarios.find_map(|it| it.reported_run().metrics.value(metric))
+        scenarios.find_map(|report| report.reported_run().metrics.value(metric))
     }
 
     fn json(&self) -> Value {
@@ -200,23 +201,23 @@ impl EngineResult {
 
 fn table(scenario: Scenario, results: &[EngineResult]) -> String {
     let mut headers = vec![scenario.name];
-    headers.extend(results.iter().map(|it| it.name.as_str()));
+    headers.extend(results.iter().map(|result| result.name.as_str()));
     let mut table = Table::new(&headers);
     let mut row = |label: &str, cell: &dyn Fn(&EngineResult) -> Option<String>| {
         let cells = results.iter().map(cell).map(or_dash);
         table.add_row([label.to_owned()].into_iter().chain(cells));
     };
-    row("verdict", &|it| Some(it.report.conclusion().word()));
+    row("verdict", &|result| Some(result.report.conclusion().word()));
     for (label, metric) in TIMES {
-        row(label, &|it| {
-            Some(format!("{:.2} s", it.millis(metric)? / 1e3))
+        row(label, &|result| {
+            Some(format!("{:.2} s", result.millis(metric)? / 1e3))
         });
     }
-    row("records per second", &|it| {
-        Some(it.messages_per_s.to_string())
+    row("records per second", &|result| {
+        Some(result.messages_per_s.to_string())
     });
-    row("memory per node", &|it| {
-        Some(format!("{} MB", it.memory_mb?))
+    row("memory per node", &|result| {
+        Some(format!("{} MB", result.memory_mb?))
     });
     table.text()
 }

@@ -20,6 +20,7 @@ use crate::scenarios::runner::{
 use crate::scenarios::{ScenarioError, catalog};
 use crate::supervisor::TerminationSignals;
 
+/// Runs the scenarios in order. Fails if a run cannot be completed, or a report cannot be written.
 pub async fn drive(
     printer: &Printer,
     args: &Args,
@@ -55,7 +56,8 @@ pub async fn drive(
     Ok(results.conclude(printer))
 }
 
-/// Runs one scenario with a progress line. Also returns whether a signal arrived meanwhile.
+/// Runs one scenario with a progress line. Also returns whether a signal arrived meanwhile. Fails if the run
+/// ends without a report.
 pub async fn run_shown(
     (plan, scenario): (&RunPlan, Scenario),
     title: &str,

@@ -31,7 +31,7 @@ impl ResultCollector {
         }
     }
 
-    /// Adds one run, and writes all reports again.
+    /// Adds one run, and writes all reports again. Fails if a report cannot be written.
     pub fn add(&mut self, args: &Args, scenario: Scenario, ran: RunResult) -> Result<(), Failure> {
         let name = scenario.name;
         let named = |warning: String| format!("{name}: {warning}");
@@ -119,6 +119,7 @@ fn why(scenario: &ScenarioReport) -> String {
     format!("{}: {first}", scenario.name)
 }
 
+/// The result of a run in one line.
 pub fn line(title: &str, run: &RunReport) -> String {
     let conclusion = run.conclusion;
     format!(

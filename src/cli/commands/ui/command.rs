@@ -31,6 +31,7 @@ impl DashboardCommand {
         }
     }
 
+    /// The equivalent `chronik-dev` command line.
     pub fn command(&self, cluster: &str) -> String {
         match self {
             // Without `--cluster`, `chronik-dev scenario` starts a new cluster. So the option is

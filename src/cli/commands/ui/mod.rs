@@ -41,6 +41,7 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
+/// Shows the dashboard. Fails without a terminal, or if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     need_terminal(printer, &cluster)?;
@@ -56,7 +57,7 @@ pub fn need_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Failure
     Err(Failure::usage(message).hint(cluster.command("status -w")))
 }
 
-/// Shows a running cluster, and leaves it running.
+/// Shows a running cluster, and leaves it running. Fails if it is not running, or the terminal is unusable.
 pub fn watch(printer: &Printer, cluster: &Cluster) -> CommandResult {
     block_on(async {
         // If the cluster is not running, fail before the dashboard takes over the screen.
@@ -66,7 +67,8 @@ pub fn watch(printer: &Printer, cluster: &Cluster) -> CommandResult {
     })
 }
 
-/// Shows a cluster that `up --ui` starts. On exit, the user chooses whether the cluster stops.
+/// Shows a cluster that `up --ui` starts. On exit, the user chooses whether the cluster stops. Fails if the
+/// cluster fails, or the terminal is unusable.
 pub async fn own(
     printer: &Printer,
     cluster: &Cluster,

@@ -97,6 +97,8 @@ pub struct Args {
     clients: ClientArgs,
 }
 
+/// Starts a cluster, or attaches to a running one. Fails if an option is invalid, or the cluster does not
+/// become ready.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let request = args.request(printer)?;
     let cluster = args.cluster.named();
@@ -186,7 +188,7 @@ impl Args {
         let like = self
             .clients
             .like
-            .and_then(|it| it.setting(printer, &running));
+            .and_then(|like| like.setting(printer, &running));
         // The test libraries start such clusters, and leave the well-known ports to the user's own.
         let is_for_test = self.ephemeral && self.until_stdin_closes;
         Ok(LaunchRequest {

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_order_stay() {
+    fn number_text_and_field_order_are_preserved() {
         let document = raw(
             "{ \"z\": -943305.0469559873,\n \"a b\": [ 1.0, 123456789012345678901234567890 ], \"q\": \"x \\\" y\" }",
         );
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn matches_are_marked_where_they_are() {
+    fn matches_are_highlighted_in_place() {
         let marks =
             |path: &str, text: &str| Highlights::from([(path.to_owned(), vec![text.to_owned()])]);
         let document = raw(r#"{"a":{"b":["one two","two"]},"c":"two"}"#);

@@ -100,6 +100,7 @@ struct Data<'a> {
 }
 
 impl SearchResponse {
+    /// The `data` field of `search --json`.
     pub fn data(&self, topic: &str, query: Option<&str>) -> Box<RawValue> {
         to_raw(&Data {
             hits: &self.hits.hits,
@@ -295,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_cannot_drive_a_terminal() {
+    fn control_characters_in_hits_are_escaped() {
         let text = format!("\u{1b}[2J\nx\t{OPEN}y{CLOSE}{CLOSE}{OPEN}\u{202e}");
         assert_eq!(
             marked(&text, MOST, Style::plain()),
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_answer_is_a_warning() {
+    fn a_partition_that_did_not_respond_causes_a_warning() {
         let hit = json!({ "_index": "orders", "_partition": 0, "_offset": 7, "_source": {} });
         let warnings = found(&hit).warnings();
         assert_eq!(
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_that_no_hit_has_is_a_warning() {
+    fn a_sort_field_that_no_hit_has_causes_a_warning() {
         let mut hit = json!({ "_index": "orders", "_partition": 0, "_offset": 7, "_source": {} });
         hit["sort"] = json!([null]);
         assert!(found(&hit).warnings()[1].starts_with("no hit has the field"));
@@ -381,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn another_answer_is_none() {
+    fn a_malformed_search_response_is_rejected() {
         for other in ["{\"hits\":[]}", "null", "", "{"] {
             assert!(
                 serde_json::from_str::<SearchResponse>(other).is_err(),

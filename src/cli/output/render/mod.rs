@@ -23,7 +23,7 @@ pub use table::Table;
 
 const SCHEMA_VERSION: u32 = 1;
 
-/// `1 node`, `3 nodes`.
+/// A count with its noun: `1 node`, `3 nodes`.
 pub fn counted(count: u64, noun: &str) -> String {
     match count {
         1 => format!("1 {noun}"),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_comes_out_badly_has_its_data_and_an_error() {
+    fn a_failed_check_outputs_both_data_and_an_error() {
         let outcome = Outcome::new(json!({"verdict": "fail"})).with_error(failure());
         assert_eq!(outcome.exit, Exit::NotReady);
         let envelope = super::envelope("verify", &outcome);

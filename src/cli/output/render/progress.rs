@@ -96,6 +96,7 @@ impl StartProgress {
         }
     }
 
+    /// Updates the progress display for an event.
     pub fn on(&mut self, event: &ClusterEvent) {
         let lines = self.lines(event);
         self.print(&lines);
@@ -316,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_node_says_for_what() {
+    fn a_waiting_node_is_shown_with_its_reason() {
         let event = ClusterEvent::NodeWaits {
             node: NodeId(3),
             phase: StartPhase::Linked,
@@ -329,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unasked_end_is_told_apart_by_its_word() {
+    fn an_unexpected_exit_is_shown_as_died() {
         let exited = |unasked| ClusterEvent::NodeExited {
             node: NodeId(2),
             exit: ProcessExit::Signal(9),

@@ -36,14 +36,14 @@ mod tests {
     use crate::scenarios::report::samples;
 
     #[test]
-    fn without_color_words_and_shapes_say_all() {
+    fn the_plain_summary_matches_its_snapshot() {
         let text = text(&samples::one_of_each(), Style::plain());
         assert!(!text.contains('\u{1b}'), "no control codes");
         insta::assert_snapshot!(text);
     }
 
     #[test]
-    fn color_repeats_what_the_words_say() {
+    fn the_colored_summary_matches_its_snapshot() {
         let text = text(&samples::one_of_each(), Style::colored());
         let visible = text.replace('\u{1b}', "␛");
         insta::assert_snapshot!(visible);

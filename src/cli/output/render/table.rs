@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn color_moves_no_column() {
+    fn color_does_not_change_column_alignment() {
         let plain = table(Style::plain()).text();
         assert_eq!(
             plain,
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_columns_go_where_there_is_no_room() {
+    fn trailing_columns_are_dropped_if_they_do_not_fit() {
         let table = table(Style::plain());
         assert_eq!(table.fitted(25), table.text());
         let narrow = table.fitted(24);

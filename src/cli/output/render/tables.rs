@@ -30,7 +30,7 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
         status
             .container_bootstrap
             .iter()
-            .map(|it| format!("from containers {it}")),
+            .map(|address| format!("from containers {address}")),
     );
     parts.push(nodes(status, style));
     let faults = status.faults.iter().map(|fault| {
@@ -44,7 +44,7 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
     });
     parts.extend(waiting);
     let leaderless = status.leaderless_partitions.iter();
-    parts.extend(leaderless.map(|it| format!("{} {it}", style.red("no leader:"))));
+    parts.extend(leaderless.map(|names| format!("{} {names}", style.red("no leader:"))));
     let retries = status
         .retries
         .iter()

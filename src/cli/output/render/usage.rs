@@ -50,7 +50,7 @@ fn json_was_asked() -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_flag_is_no_command() {
+    fn a_flag_is_not_taken_for_the_command_name() {
         let command = |line: &str| super::command(line.split(' ').map(str::to_owned));
         assert_eq!(command("--json"), None);
         assert_eq!(command("--color never --json statsu").unwrap(), "statsu");

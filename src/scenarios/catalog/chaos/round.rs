@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn no_process_is_ended_or_stopped_twice_in_a_round() {
+    fn no_node_is_killed_or_paused_twice_in_a_round() {
         for round in rounds(3) {
             let acts = round.acts.iter().filter_map(|timed| match timed.act {
                 Fault::Process(node, _) => Some(node),

@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overlapping_runs_are_one() {
+    fn overlapping_value_ranges_are_merged() {
         let runs = [(10, 5), (12, 6), (30, 1), (18, 2)];
         let values = ValueIndexMap::new(
             runs.iter()

@@ -120,14 +120,15 @@ impl<'a> HistoryIndex<'a> {
         self.sent.get(found? as usize)
     }
 
-    /// The offset at which a value was acked.
+    /// The offset at which a value was acked. `None` without an ack that has an offset.
     pub fn ack_of(&self, index: u32) -> Option<i64> {
         let attempt = &self.history.attempts[self.sent[index as usize].acked()?];
         let first = self.contents.values.index(attempt.values.0);
         Some(attempt.acked()? + i64::from(index) - first as i64)
     }
 
-    /// The offset of an acked batch: the one in its ack, or else the one at which it was read.
+    /// The offset of an acked batch: the one in its ack, or else the one at which it was read. `None` if it
+    /// was not acked, or its offset is unknown or ambiguous.
     pub fn base_of(&self, attempt: &ProduceAttempt) -> Option<i64> {
         let sent = &self.sent[self.contents.values.index(attempt.values.0)];
         let found = sent
@@ -136,7 +137,7 @@ impl<'a> HistoryIndex<'a> {
         attempt.acked().or(found)
     }
 
-    /// A replica of a partition that was read to its end.
+    /// A replica of a partition that was read to its end. `None` if no read was complete.
     pub fn final_log(&self, partition: TopicPartition) -> Option<&'a ReplicaRead> {
         self.finals_of(partition).find(|copy| copy.is_complete())
     }

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_seen_first_stays() {
+    fn the_first_record_seen_at_an_offset_is_kept() {
         let mut offsets = ContentsByOffset::new(5, 10);
         let far = 1 << 40;
         for offset in [5, 7, far] {

@@ -128,7 +128,7 @@ pub struct AckedValue {
 /// Returns all acked values, sorted by index.
 pub fn acked(facts: &HistoryIndex<'_>) -> Vec<AckedValue> {
     let finals = facts.finals.values();
-    let copies = copies(facts, finals.map(|it| (it.partition, &it.records)));
+    let copies = copies(facts, finals.map(|read| (read.partition, &read.records)));
     let partitions = facts.partitions.iter();
     let replicas: Vec<Vec<&ReplicaRead>> = partitions
         .map(|partition| facts.finals_of(*partition).collect())

@@ -51,7 +51,10 @@ impl TransactionIndex {
         for read in &finals {
             replicas[facts.number(read.partition)] += 1;
         }
-        let copies = sent::copies(facts, finals.iter().map(|it| (it.partition, &it.records)));
+        let copies = sent::copies(
+            facts,
+            finals.iter().map(|read| (read.partition, &read.records)),
+        );
         let visibility = transactions.iter().map(|transaction| {
             let values = indexes(facts, transaction).map(|index| {
                 let replicas = replicas[facts.sent[index].partition as usize];
@@ -69,7 +72,7 @@ impl TransactionIndex {
         }
     }
 
-    /// The transaction in which a content was written.
+    /// The transaction that wrote a record; `None` if it was not written in one.
     pub fn of<'a>(&self, history: &'a History, content: ContentId) -> Option<&'a Transaction> {
         let owner = *self.owners.get(content.0 as usize)?;
         history.transactions.get(owner as usize)

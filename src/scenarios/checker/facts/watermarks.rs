@@ -18,10 +18,12 @@ pub struct Watermarks {
 }
 
 impl Watermarks {
+    /// The last stable offset; `None` if it was not recorded.
     pub fn last_stable(&self) -> Option<i64> {
         Some(self.high_watermark - self.last_stable_lag?)
     }
 
+    /// The replica and node process that received the request.
     pub fn replica(&self, history: &History) -> ReplicaProcess {
         ReplicaProcess::at(history, self.node, self.partition, self.sent)
     }
@@ -37,6 +39,7 @@ pub struct ReplicaProcess {
 }
 
 impl ReplicaProcess {
+    /// Identifies the process that hosted a node's replica at this time.
     pub fn at(history: &History, node: NodeId, partition: TopicPartition, at: Micros) -> Self {
         let exits = history.nodes.iter().filter(|event| {
             event.node == node
@@ -51,6 +54,7 @@ impl ReplicaProcess {
     }
 }
 
+/// The watermarks of all recorded responses.
 pub fn all(history: &History) -> Vec<Watermarks> {
     let reads = history.reads.iter().filter_map(|read| match &read.answer {
         ReadAnswer::Records {

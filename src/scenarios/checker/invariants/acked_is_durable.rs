@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acked_is_on_every_copy() {
+    fn acked_records_on_every_replica_pass() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_acked_may_be_there_or_not() {
+    fn an_unacked_record_may_be_present_or_absent() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history
             .send(plain(2, 30, lost()))
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_is_there_without_an_ack_too() {
+    fn a_consumed_record_must_be_durable_even_without_an_ack() {
         let history = || {
             let history = HistoryBuilder::new().acked(1, 0).send(plain(2, 20, lost()));
             history.read(0, 50, &[(0, 1), (1, 2)])
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_after_the_comparison_began_does_not_count() {
+    fn a_record_consumed_after_the_final_comparison_began_is_ignored() {
         let history = |at| {
             let history = HistoryBuilder::new().acked(1, 0).send(plain(2, 20, lost()));
             let end = LogEnd {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_may_expire_is_missed_by_nobody() {
+    fn only_records_past_retention_may_be_missing() {
         let expired = |keeps| {
             let mut history = HistoryBuilder::keeping(keeps)
                 .acked(1, 0)
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn one_copy_that_lacks_it_is_enough() {
+    fn an_acked_record_missing_from_one_replica_is_a_violation() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_nowhere_is_said_so() {
+    fn a_record_missing_from_all_replicas_is_reported_with_evidence() {
         let reported = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_cannot_be_read_to_its_goal_breaks_it() {
+    fn a_replica_that_cannot_be_read_to_its_end_is_a_violation() {
         let short = ReplicaRead {
             goal: 2,
             unread: Some(String::from("OffsetNotAvailable (78) for 10 s")),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_nobody_read_proves_nothing() {
+    fn an_unread_replica_is_inconclusive() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .copy(1, &[1])
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_without_an_offset_is_an_ack() {
+    fn an_ack_without_an_offset_still_requires_durability() {
         let why = String::from("DuplicateSequenceNumber (46)");
         let as_in_older_histories = ProduceOutcome::Unknown {
             code: Some(46),
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_start_without_retention_breaks_it() {
+    fn a_log_start_without_retention_is_a_violation() {
         let history = || {
             HistoryBuilder::new()
                 .acked(1, 0)

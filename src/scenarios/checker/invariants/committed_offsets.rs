@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn commits_that_follow_the_records_are_lawful() {
+    fn commits_that_follow_the_records_pass() {
         let history = history().event(committed(Some(1), 60));
         let history = history.event(commit(2, 70, CommitOutcome::Ok));
         assert_eq!(
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_commit_may_be_there_or_not() {
+    fn an_unanswered_commit_may_be_stored_or_not() {
         let unknown = || CommitOutcome::Unknown {
             why: String::from("time-out"),
         };
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_offset_that_goes_back_breaks_it() {
+    fn a_committed_offset_that_goes_back_is_a_violation() {
         let forward = || history().event(commit(2, 60, CommitOutcome::Ok));
         assert_eq!(
             result(forward().event(committed(Some(1), 80))),
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_commit_that_is_taken_breaks_it() {
+    fn an_accepted_stale_commit_is_a_violation() {
         let forward = || history().event(commit(2, 60, CommitOutcome::Ok));
         assert_eq!(
             result(forward().event(commit(1, 80, CommitOutcome::Ok))),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_beyond_what_was_given_breaks_it() {
+    fn a_commit_beyond_the_consumed_records_is_a_violation() {
         assert_eq!(
             result(history().event(commit(3, 80, CommitOutcome::Ok))),
             InvariantResult::Failed
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_nobody_committed_breaks_it() {
+    fn an_offset_that_was_never_committed_is_a_violation() {
         assert_eq!(
             result(history().event(committed(Some(2), 80))),
             InvariantResult::Failed
@@ -303,14 +303,14 @@ mod tests {
     }
 
     #[test]
-    fn a_break_is_shown_with_the_commits_and_fetches_around_it() {
+    fn a_violation_is_shown_with_the_surrounding_commits_and_fetches() {
         let history = history().event(commit(2, 60, CommitOutcome::Ok));
         let report = check_history(&history.event(committed(Some(1), 80)).finish());
         let violation = &report.invariant(Invariant::CommittedOffsets).anomalies[0];
         let lines: Vec<&str> = violation
             .evidence
             .iter()
-            .map(|it| it.what.as_str())
+            .map(|event| event.what.as_str())
             .collect();
         let reported = |words: &str| lines.iter().any(|line| line.contains(words));
         assert!(

@@ -77,7 +77,7 @@ mod tests {
     };
 
     #[test]
-    fn a_promise_is_kept_broken_or_unseen() {
+    fn an_expectation_passes_fails_or_is_inconclusive() {
         let result = |history: HistoryBuilder| history.result(Invariant::Expectations);
         let why = || String::from("it took 6 s");
         let kept = || HistoryBuilder::new().event(promise(ExpectationResult::Satisfied));
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_may_only_end_when_asked() {
+    fn an_unexpected_node_exit_is_a_violation() {
         let result = |history: HistoryBuilder| history.result(Invariant::NoNodeDies);
         assert_eq!(result(HistoryBuilder::new()), InvariantResult::Unknown);
         assert_eq!(
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_that_passed_while_the_machine_stood_still_proves_nothing() {
+    fn a_deadline_missed_during_a_machine_stall_is_inconclusive() {
         let with_delay = |length| {
             let (at, of) = (Micros(12_000_000), DelaySource::Timer);
             let missed = Expectation {

@@ -286,15 +286,17 @@ fn rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 /// and from the high watermarks that clients got, because a log may have records without an ack.
 fn may_have_expired(history: &History, read: &Read) -> i64 {
     let sent = history.attempts.iter();
-    let sent = sent.filter(|it| it.partition == read.partition && it.sent <= read.answered);
+    let sent =
+        sent.filter(|attempt| attempt.partition == read.partition && attempt.sent <= read.answered);
     let acked = sent
         .filter_map(ProduceAttempt::last_offset)
         .max()
         .unwrap_or(-1)
         + 1;
     let seen = history.reads.iter();
-    let seen = seen.filter(|it| it.partition == read.partition && it.sent <= read.answered);
-    let seen = seen.filter_map(|it| match it.answer {
+    let seen =
+        seen.filter(|fetch| fetch.partition == read.partition && fetch.sent <= read.answered);
+    let seen = seen.filter_map(|fetch| match fetch.answer {
         ReadAnswer::Records { high_watermark, .. } => Some(high_watermark),
         _ => None,
     });
@@ -402,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_shows_what_it_has_acked_while_its_process_lives() {
+    fn a_high_watermark_covers_the_acks_of_the_same_broker_process() {
         let history = || HistoryBuilder::new().acked(1, 4);
         assert_eq!(
             result(history().event(reported(50, 5))),
@@ -451,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_that_overlap_have_no_order() {
+    fn concurrent_fetches_are_not_compared() {
         let long = Read {
             answered: Micros(50),
             ..read(0, 5, 3, &[])
@@ -463,14 +465,14 @@ mod tests {
     }
 
     #[test]
-    fn a_record_above_it_breaks_it() {
+    fn a_record_above_the_high_watermark_is_a_violation() {
         let early = Event::Read(read(0, 50, 1, &[(0, 1), (1, 2)]));
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1).event(early);
         assert_eq!(result(history), InvariantResult::Failed);
     }
 
     #[test]
-    fn what_was_acked_is_in_range() {
+    fn an_acked_offset_must_not_be_out_of_range() {
         let refused = |offset, at| {
             Event::Read(Read {
                 answer: ReadAnswer::Error {

@@ -11,6 +11,7 @@ use crate::scenarios::checker::facts::{HistoryIndex, Watermarks};
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{Micros, TransactionOutcome};
 
+/// Reports last stable offsets that contradict the recorded transactions.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let transactions = transactions(facts);
     // Apache Kafka reads the offsets of a response one after the other, and they may go back.
@@ -181,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn it_stays_at_a_transaction_until_that_has_ended() {
+    fn the_last_stable_offset_stays_at_an_open_transaction() {
         assert_eq!(result(&history(&[(50, 1), (120, 1), (130, 3)])), Passed);
         assert_eq!(result(&history(&[(50, 3)])), Failed);
         assert_eq!(result(&history(&[])), Unknown);
     }
 
     #[test]
-    fn it_stays_nowhere_else() {
+    fn a_last_stable_offset_held_without_an_open_transaction_is_a_violation() {
         for last_stable in [0, 2, 4] {
             assert_eq!(
                 result(&history(&[(120, last_stable)])),
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn committed_records_are_below_it() {
+    fn committed_records_are_below_the_last_stable_offset() {
         let mut history = history(&[(120, 1)]);
         history.stable_reads[0].records.push(0, ValueId(1));
         assert_eq!(result(&history), Passed);
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_back_only_where_the_high_watermark_may() {
+    fn the_last_stable_offset_decreases_only_where_the_high_watermark_may() {
         let mut history = history(&[(120, 3), (130, 1)]);
         assert_eq!(result(&history), Failed);
         let (invariant, why) = (Invariant::HighWatermark, String::new());

@@ -73,7 +73,8 @@ struct ProducerBatches<'a> {
 /// acked when it was sent.
 fn wrong_rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let transactions = facts.history.transactions.iter();
-    let transactional: BTreeSet<ClientId> = transactions.map(|it| it.client).collect();
+    let transactional: BTreeSet<ClientId> =
+        transactions.map(|transaction| transaction.client).collect();
     let is_fenced = |attempt: &ProduceAttempt| {
         attempt.code() == Some(FENCED) && transactional.contains(&attempt.client)
     };
@@ -116,15 +117,16 @@ fn wrong_rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 /// before. An isolated leader of Apache Kafka does not know that it was replaced, and compares the
 /// sequence number with its own, shorter log.
 fn may_be_deposed(facts: &HistoryIndex<'_>, rejected: &ProduceAttempt, sequence: i64) -> bool {
-    let precedes = |it: &&ProduceAttempt| {
-        let end = it
+    let precedes = |attempt: &&ProduceAttempt| {
+        let end = attempt
             .identity
-            .map(|batch| i64::from(batch.sequence) + i64::from(it.values.1));
-        (it.client, it.partition, end) == (rejected.client, rejected.partition, Some(sequence))
+            .map(|batch| i64::from(batch.sequence) + i64::from(attempt.values.1));
+        (attempt.client, attempt.partition, end)
+            == (rejected.client, rejected.partition, Some(sequence))
     };
     let mut before = facts.history.attempts.iter().filter(precedes);
     facts.history.header.engine.is_some()
-        && before.any(|it| it.is_acked() && it.broker != rejected.broker)
+        && before.any(|attempt| attempt.is_acked() && attempt.broker != rejected.broker)
 }
 
 impl ProducerBatches<'_> {
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_that_is_told_the_first_offset_is_lawful() {
+    fn a_retry_acked_with_the_original_offset_passes() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 0 }));
         assert_eq!(result(history.copies(&[1])), InvariantResult::Passed);
@@ -188,14 +190,14 @@ mod tests {
     }
 
     #[test]
-    fn an_idempotent_value_stored_twice_breaks_it() {
+    fn an_idempotent_value_stored_twice_is_a_violation() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 1 }));
         assert_eq!(result(history.copies(&[1, 1])), InvariantResult::Failed);
     }
 
     #[test]
-    fn a_sequence_is_refused_for_a_gap_only() {
+    fn a_sequence_number_may_be_rejected_only_after_a_gap() {
         let refused = |value, at| idempotent(value, at, ProduceOutcome::Failed { code: 45 });
         let first =
             || HistoryBuilder::new().send(idempotent(0, 10, ProduceOutcome::Ok { base: 0 }));
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_value_stored_twice_is_counted_and_allowed() {
+    fn a_duplicate_without_idempotence_is_counted_and_allowed() {
         let history = HistoryBuilder::new().send(plain(1, 10, lost()));
         let history = history
             .send(plain(1, 20, ProduceOutcome::Ok { base: 1 }))
@@ -238,14 +240,14 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_moved_after_its_ack_breaks_it() {
+    fn a_value_that_moved_after_its_ack_is_a_violation() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, ProduceOutcome::Ok { base: 0 }));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 1 }));
         assert_eq!(result(history.copies(&[2, 1])), InvariantResult::Failed);
     }
 
     #[test]
-    fn a_plain_value_has_no_more_copies_than_attempts_that_may_have_stored_it() {
+    fn copies_without_idempotence_are_limited_by_the_number_of_attempts() {
         let acked = || plain(1, 20, ProduceOutcome::Ok { base: 1 });
         let once = HistoryBuilder::new().send(acked());
         assert_eq!(result(once.copies(&[1, 1])), InvariantResult::Failed);

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_may_be_read() {
+    fn reading_a_produced_value_passes() {
         let history = HistoryBuilder::new().acked(1, 0).send(plain(2, 20, lost()));
         assert_eq!(
             result(history.read(0, 40, &[(0, 1), (1, 2)])),
@@ -133,13 +133,13 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_nobody_sent_breaks_it() {
+    fn a_value_that_was_never_produced_is_a_violation() {
         let history = HistoryBuilder::new().acked(1, 0).copies(&[1, 5]);
         assert_eq!(result(history), InvariantResult::Failed);
     }
 
     #[test]
-    fn a_refused_value_breaks_it() {
+    fn reading_a_rejected_value_is_a_violation() {
         let refused = plain(2, 30, ProduceOutcome::Failed { code: 29 });
         let history = HistoryBuilder::new()
             .acked(1, 0)
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_partition_breaks_it() {
+    fn a_value_of_another_partition_is_a_violation() {
         let astray = Read {
             partition: THERE,
             ..read(0, 50, 1, &[(0, 1)])
@@ -159,13 +159,13 @@ mod tests {
     }
 
     #[test]
-    fn a_value_read_before_it_was_sent_breaks_it() {
+    fn a_value_read_before_it_was_sent_is_a_violation() {
         let history = HistoryBuilder::new().acked(10, 0).read(0, 20, &[(0, 10)]);
         assert_eq!(result(history), InvariantResult::Failed);
     }
 
     #[test]
-    fn strange_bytes_break_it() {
+    fn an_unrecognized_record_is_a_violation() {
         for kind in [UnexpectedKind::Corrupt, UnexpectedKind::Foreign] {
             let history = HistoryBuilder::new()
                 .acked(1, 0)
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_history_may_lack_the_attempt() {
+    fn a_phantom_record_in_a_truncated_history_is_inconclusive() {
         let mut reported = HistoryBuilder::new()
             .acked(1, 0)
             .read(0, 50, &[(0, 1), (1, 2)])
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_was_read_after_its_rejection_and_before_its_retry_breaks_it() {
+    fn a_value_that_was_read_after_its_rejection_and_before_its_retry_is_a_violation() {
         let rejected = plain(1, 10, ProduceOutcome::Failed { code: 19 });
         let history = HistoryBuilder::new().send(rejected).read(0, 20, &[(0, 1)]);
         let retry = plain(1, 30, ProduceOutcome::Ok { base: 0 });

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn another_leader_has_another_epoch() {
+    fn a_new_leader_with_a_new_epoch_passes() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(
@@ -198,14 +198,14 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_that_ack_in_one_epoch_break_it() {
+    fn two_nodes_that_ack_in_one_epoch_are_a_violation() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(result(history.copies(&[1, 2])), InvariantResult::Failed);
     }
 
     #[test]
-    fn a_repeated_batch_is_answered_by_whoever_leads() {
+    fn a_later_leader_may_ack_a_retried_batch() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, ProduceOutcome::Ok { base: 0 }));
         let history = history.send(idempotent(2, 20, lost()));
         let history = history.send(by(2, idempotent(2, 30, ProduceOutcome::Ok { base: 1 })));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_that_go_back_break_it() {
+    fn epochs_that_go_back_are_a_violation() {
         let history = HistoryBuilder::new().acked(1, 0);
         assert_eq!(
             result(with_epochs(history, [2, 1])),

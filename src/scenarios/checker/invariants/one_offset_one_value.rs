@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn acks_readers_and_copies_agree() {
+    fn matching_acks_fetches_and_replicas_pass() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .read(0, 20, &[(0, 1)])
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn two_acks_at_one_offset_break_it() {
+    fn two_acks_at_one_offset_are_a_violation() {
         assert_eq!(
             result(HistoryBuilder::new().acked(1, 0).acked(2, 0)),
             InvariantResult::Failed
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_saw_something_else_breaks_it() {
+    fn a_fetch_of_a_different_value_at_an_offset_is_a_violation() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);
         assert_eq!(
             result(history.read(0, 90, &[(0, 2)]).copies(&[1, 2])),
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn strange_bytes_are_another_value() {
+    fn an_unrecognized_record_counts_as_a_different_value() {
         let history = HistoryBuilder::new().acked(1, 0).copies(&[1]);
         let corrupt = Event::Read(unexpected(0, 50, UnexpectedKind::Corrupt));
         assert_eq!(result(history.event(corrupt)), InvariantResult::Failed);

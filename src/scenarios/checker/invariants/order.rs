@@ -291,14 +291,14 @@ mod tests {
     }
 
     #[test]
-    fn offsets_in_the_order_of_sends_are_lawful() {
+    fn offsets_in_the_order_of_sends_pass() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 5);
         assert_eq!(result(history.copies(&[1, 2])), InvariantResult::Passed);
         assert_eq!(result(HistoryBuilder::new()), InvariantResult::Unknown);
     }
 
     #[test]
-    fn one_connection_keeps_its_order_and_two_need_not() {
+    fn order_is_required_within_a_connection_but_not_across_connections() {
         let later = slow(plain(2, 20, ProduceOutcome::Ok { base: 0 }));
         let earlier = slow(plain(1, 10, ProduceOutcome::Ok { base: 1 }));
         let other = ProduceAttempt {
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_before_a_send_is_before_it_in_the_log() {
+    fn a_record_acked_before_another_is_sent_has_the_lower_offset() {
         let first = ProduceAttempt {
             client: ClientId(2),
             ..plain(1, 10, ProduceOutcome::Ok { base: 5 })
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_goes_on_where_it_was() {
+    fn a_consumer_that_continues_at_its_position_passes() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 3);
         let history = history
             .read(0, 100, &[(0, 1)])
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_goes_back_breaks_it() {
+    fn a_consumer_that_goes_back_is_a_violation() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);
         let history = history
             .read(0, 100, &[(0, 1), (1, 2)])
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_skips_breaks_it() {
+    fn a_consumer_that_skips_is_a_violation() {
         let history = || HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 2);
         assert_eq!(
             result(history().read(0, 100, &[(0, 1), (2, 3)])),
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_assignment_starts_anywhere() {
+    fn a_new_assignment_may_start_at_any_offset() {
         let again = Read {
             assignment: AssignmentId::Own(1),
             ..read(0, 120, 2, &[(0, 1), (1, 2)])
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_final_read_that_goes_back_breaks_it() {
+    fn a_final_read_that_goes_back_is_a_violation() {
         let mut repeated = copy(1, &[1, 2]);
         repeated.records.push(1, ValueId(2));
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);

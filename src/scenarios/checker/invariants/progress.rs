@@ -20,6 +20,7 @@ use crate::scenarios::metrics::{
     ClientProgress, Gap, Interval, exceptions, progress, reached, received,
 };
 
+/// Reports clients that waited longer than their limit.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
     let Some(limits) = history.header.limits else {

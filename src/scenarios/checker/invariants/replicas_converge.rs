@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_copies_are_lawful() {
+    fn equal_replicas_pass() {
         assert_eq!(
             result(HistoryBuilder::new().copies(&[1, 2])),
             InvariantResult::Passed
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_that_differ_anywhere_break_it() {
+    fn any_difference_between_replicas_is_a_violation() {
         assert_eq!(result(with(copy(3, &[1, 3]))), InvariantResult::Failed);
         assert_eq!(result(with(copy(3, &[1]))), InvariantResult::Failed);
         assert_eq!(result(with(copy(3, &[1, 2, 3]))), InvariantResult::Failed);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_may_have_dropped_what_is_old() {
+    fn a_replica_may_lack_expired_records() {
         let mut later = copy(3, &[1, 2]);
         later.log_start = 1;
         later.hash = 4;
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_before_the_healing_does_not_count() {
+    fn replica_reads_from_before_healing_are_ignored() {
         let early = ReplicaRead {
             began: Micros(1),
             ended: Micros(2),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_of_what_was_not_healed_prove_nothing() {
+    fn replicas_of_an_unhealed_cluster_are_inconclusive() {
         let differ = || HistoryBuilder::unhealed().copy(1, &[1, 2]).copy(2, &[1]);
         assert_eq!(result(differ()), InvariantResult::Unknown);
         let result = |history| {

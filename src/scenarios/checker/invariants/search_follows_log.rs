@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_acked_is_found_once() {
+    fn finding_each_acked_record_once_passes() {
         assert_eq!(
             result(vec![search(Some(2), &[(0, 1), (1, 2)])]),
             InvariantResult::Passed
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_in_passing_need_not_find_all() {
+    fn only_the_final_search_must_find_all_records() {
         let (some, all) = (search(None, &[(1, 2)]), search(Some(2), &[(0, 1), (1, 2)]));
         assert_eq!(result(vec![some.clone(), all]), InvariantResult::Passed);
         assert_eq!(
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_double_at_the_end_breaks_it() {
+    fn a_missing_or_duplicate_hit_in_the_final_search_is_a_violation() {
         assert_eq!(
             result(vec![search(Some(2), &[(0, 1)])]),
             InvariantResult::Failed
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hit_that_the_log_does_not_hold_breaks_it_at_any_time() {
+    fn a_hit_that_the_log_does_not_hold_is_a_violation_at_any_time() {
         assert_eq!(
             result(vec![search(None, &[(1, 1)])]),
             InvariantResult::Failed
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_never_answers_for_all_of_it_breaks_it() {
+    fn a_node_that_never_completes_the_final_search_is_a_violation() {
         let late = SearchRead {
             unread: Some(String::from("1 of 3 shards failed")),
             ..search(Some(2), &[(0, 1), (1, 2)])
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn without_searches_or_copies_there_is_nothing_to_say() {
+    fn a_history_without_searches_or_replica_reads_is_inconclusive() {
         assert_eq!(result(Vec::new()), InvariantResult::Unknown);
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.event(Event::Search(search(None, &[(0, 1)])));

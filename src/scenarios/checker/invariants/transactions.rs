@@ -26,7 +26,9 @@ pub fn check_reads(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             let transaction = facts.transactions.of(facts.history, content);
             let is_hidden = facts.transactions.is_hidden(content);
             let at_the_end = is_hidden.then_some("but no replica returns it at the end");
-            let hidden = transaction.and_then(|it| Some((it, hides(it, read).or(at_the_end)?)));
+            let hidden = transaction.and_then(|transaction| {
+                Some((transaction, hides(transaction, read).or(at_the_end)?))
+            });
             let Some((transaction, why)) = hidden else {
                 return;
             };
@@ -90,7 +92,7 @@ pub fn check_atomicity(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>
                 let place = transaction
                     .values
                     .first()
-                    .map_or(place, |it| place.with_value(it.0));
+                    .map_or(place, |range| place.with_value(range.0));
                 findings.broken(place, |_| {
                     let at = transaction.sent;
                     format!("{client} committed a transaction at {at}, but its records are missing")
@@ -172,7 +174,13 @@ pub fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) 
 /// When each client was fenced by a successor.
 fn fenced(transactions: &[Transaction]) -> BTreeMap<ClientId, Micros> {
     let sessions = transactions.iter();
-    let sessions = sessions.map(|it| (&it.transactional_id, it.session, it.client));
+    let sessions = sessions.map(|transaction| {
+        (
+            &transaction.transactional_id,
+            transaction.session,
+            transaction.client,
+        )
+    });
     let sessions = sessions.collect::<BTreeSet<_>>();
     let sessions: Vec<_> = sessions.into_iter().collect();
     let successors = sessions.windows(2).filter(|pair| pair[0].0 == pair[1].0);
@@ -197,7 +205,7 @@ pub fn check_processing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_
         }
     }
     for (input, mut transactions) in inputs {
-        transactions.sort_by_key(|it| (it.from, it.end));
+        transactions.sort_by_key(|transaction| (transaction.from, transaction.end));
         let mut next = 0;
         for transaction in transactions {
             if transaction.from != next {
@@ -225,7 +233,10 @@ fn misplaced(transaction: &Transaction, next: i64, findings: &mut ViolationLog<'
 /// Whether a client was stopped in the middle of a transaction. That transaction stays open until its
 /// timeout, and records may be left.
 fn was_stopped(history: &History) -> bool {
-    history.transactions.iter().any(|it| it.answered.is_none())
+    history
+        .transactions
+        .iter()
+        .any(|transaction| transaction.answered.is_none())
 }
 
 const STOPPED: &str = "a client was stopped in the middle of a transaction";
@@ -240,7 +251,7 @@ fn unprocessed(
         .history
         .stable_reads
         .iter()
-        .any(|it| it.goal.is_some())
+        .any(|read| read.goal.is_some())
     {
         return findings.missing_evidence(|| String::from("the processing did not end"));
     }
@@ -249,7 +260,7 @@ fn unprocessed(
     }
     let number = facts.number(input);
     let mut acked = facts.acked.iter();
-    if let Some(left) = acked.find(|it| it.partition == number && it.offset >= Some(next)) {
+    if let Some(left) = acked.find(|ack| ack.partition == number && ack.offset >= Some(next)) {
         let value = facts.contents.values.id(left.index);
         let place = ViolationLocation::offset(input, left.offset.unwrap_or(next)).with_value(value);
         findings.broken(place, |name| {
@@ -345,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_without_an_answer_is_there_as_a_whole_or_not() {
+    fn a_transaction_with_unknown_outcome_must_still_be_atomic() {
         let result = |history: HistoryBuilder| history.result(Invariant::AtomicTransactions);
         assert_eq!(
             result(read(first(unknown()), 200, &[0, 1])),
@@ -365,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_may_go_on_until_its_successor_has_begun() {
+    fn a_producer_may_write_until_it_is_fenced() {
         let result = |history: HistoryBuilder| history.result(Invariant::FencedProducers);
         let both = |at| {
             let history = transact(first(unknown()), (2, 2, 210), unknown());
@@ -402,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_was_stopped_breaks_nothing() {
+    fn a_stopped_client_causes_no_violation() {
         let mut history = read(first(TransactionOutcome::Committed), 200, &[0, 1]).finish();
         history.stable_reads[0].unread =
             Some(String::from("it serves records up to offset 1 only"));
@@ -421,7 +432,7 @@ mod tests {
         let history = read(first(TransactionOutcome::Aborted), 200, &[0, 1]).finish();
         let report = check_history(&history);
         let violation = &report.invariant(Invariant::ReadCommitted).anomalies[0];
-        let evidence = violation.evidence.iter().map(|it| it.what.as_str());
+        let evidence = violation.evidence.iter().map(|event| event.what.as_str());
         let evidence: Vec<&str> = evidence.collect();
         let says = |words: &str| evidence.iter().any(|line| line.contains(words));
         assert!(

@@ -194,7 +194,7 @@ fn every_mutation_is_caught_by_its_invariant() {
 }
 
 #[test]
-fn a_death_is_caught() {
+fn an_unexpected_node_exit_is_detected() {
     let mut history = clean(1, Shape::SMALL);
     for event in &mut history.nodes {
         if let NodeChange::Exited { expected, .. } = &mut event.change {

@@ -402,9 +402,9 @@ impl<'a> Naive<'a> {
             .iter()
             .any(|c| c.offset < known(c.sent, c.partition));
         let invented = |c: &CommittedOffset| {
-            let mut sent = commits.iter().filter(|it| {
-                let is_rejected = matches!(it.outcome, CommitOutcome::Failed { .. });
-                it.partition == c.partition && it.sent <= c.answered && !is_rejected
+            let mut sent = commits.iter().filter(|other| {
+                let is_rejected = matches!(other.outcome, CommitOutcome::Failed { .. });
+                other.partition == c.partition && other.sent <= c.answered && !is_rejected
             });
             c.offset
                 .is_some_and(|offset| !sent.any(|commit| commit.offset == offset))
@@ -465,7 +465,7 @@ proptest! {
     #[test]
     fn the_fast_checker_agrees_with_the_naive_one(history in histories()) {
         let report = check_history(&history);
-        let failed = |it: &Invariant| report.invariant(*it).result == InvariantResult::Failed;
+        let failed = |invariant: &Invariant| report.invariant(*invariant).result == InvariantResult::Failed;
         let fast: BTreeSet<Invariant> = INVARIANTS.into_iter().filter(failed).collect();
         prop_assert_eq!(fast, Naive::new(&history).broken());
     }

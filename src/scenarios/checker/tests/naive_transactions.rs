@@ -51,7 +51,7 @@ fn shown(history: &History, transaction: &Transaction) -> Option<Vec<bool>> {
     let mut shown = Vec::new();
     for value in values(transaction) {
         let mut attempts = history.attempts.iter();
-        let attempt = attempts.find(|it| it.values.position(value).is_some())?;
+        let attempt = attempts.find(|attempt| attempt.values.position(value).is_some())?;
         let reads = history.stable_reads.iter().filter(|read| {
             read.partition == attempt.partition && read.goal.is_some() && read.unread.is_none()
         });
@@ -95,7 +95,8 @@ fn accepted_fenced(history: &History) -> bool {
     let is_late = |client: ClientId, at: Micros| {
         let all = &history.transactions;
         all.iter().filter(|own| own.client == client).any(|own| {
-            let later = |it: &&Transaction| (it.session, it.client) > (own.session, own.client);
+            let later =
+                |other: &&Transaction| (other.session, other.client) > (own.session, own.client);
             all.iter()
                 .filter(later)
                 .any(|successor| successor.session < at)
@@ -106,27 +107,29 @@ fn accepted_fenced(history: &History) -> bool {
         let is_read = history.stable_reads.iter().any(|read| has(read, value));
         is_late(attempt.client, attempt.sent) && (attempt.acked().is_some() || is_read)
     });
-    let committed = |it: &Transaction| is_committed(history, it) == Some(true);
+    let committed = |transaction: &Transaction| is_committed(history, transaction) == Some(true);
     wrote
-        || history
-            .transactions
-            .iter()
-            .any(|it| is_late(it.client, it.sent) && committed(it))
+        || history.transactions.iter().any(|transaction| {
+            is_late(transaction.client, transaction.sent) && committed(transaction)
+        })
 }
 
 fn not_once(history: &History) -> bool {
     let transactions = history.transactions.iter();
     let Some(committed) = transactions
-        .map(|it| Some((it, is_committed(history, it)?)))
+        .map(|transaction| Some((transaction, is_committed(history, transaction)?)))
         .collect::<Option<Vec<_>>>()
     else {
         return false;
     };
     let committed = committed
         .into_iter()
-        .filter_map(|(it, is_committed)| is_committed.then_some(it));
+        .filter_map(|(transaction, is_committed)| is_committed.then_some(transaction));
     let committed: Vec<_> = committed.collect();
-    let input = history.attempts.iter().filter(|it| it.partition == INPUT);
+    let input = history
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.partition == INPUT);
     let acked = input
         .filter_map(ProduceAttempt::last_offset)
         .max()
@@ -134,14 +137,14 @@ fn not_once(history: &History) -> bool {
         + 1;
     let end = committed
         .iter()
-        .map(|it| it.end)
+        .map(|transaction| transaction.end)
         .max()
         .unwrap_or(0)
         .max(acked);
     (0..end).any(|offset| {
         let processed = committed
             .iter()
-            .filter(|it| (it.from..it.end).contains(&offset));
+            .filter(|transaction| (transaction.from..transaction.end).contains(&offset));
         processed.count() != 1
     })
 }

@@ -100,7 +100,7 @@ fn acks_of_other_producers_or_partitions_end_no_gap() {
 }
 
 #[test]
-fn a_client_that_is_stopped_while_it_waits_is_no_pass() {
+fn a_client_that_is_stopped_while_it_waits_does_not_pass() {
     let unacked = acks(&[100]).send(plain(1, ms(200).0, lost()));
     assert_eq!(result(ran(unacked, PRODUCER, 300)), Unknown);
     let behind = |until| {
@@ -131,7 +131,7 @@ fn a_consumer_waits_only_while_there_is_a_record_for_it() {
 }
 
 #[test]
-fn a_client_without_a_recorded_request_proves_nothing() {
+fn a_client_without_a_recorded_request_is_inconclusive() {
     assert_eq!(result(ran(acks(&[100]), CONSUMER, 9_000)), Unknown);
 }
 

@@ -216,7 +216,8 @@ impl World {
 /// The invariants that the checker reports as violated.
 pub fn failed(history: &History) -> BTreeSet<Invariant> {
     let report = check_history(history);
-    let failed = |it: &Invariant| report.invariant(*it).result == InvariantResult::Failed;
+    let failed =
+        |invariant: &Invariant| report.invariant(*invariant).result == InvariantResult::Failed;
     INVARIANTS.into_iter().filter(failed).collect()
 }
 
@@ -326,7 +327,9 @@ const CHANGES: [(&str, Invariant, Spoil); 11] = [
             let mut attempts = history.attempts.iter();
             let fenced = attempts.find(|attempt| attempt.code() == Some(47))?.client;
             let mut transactions = history.transactions.iter_mut().rev();
-            transactions.find(|it| it.client == fenced)?.outcome = TransactionOutcome::Committed;
+            transactions
+                .find(|transaction| transaction.client == fenced)?
+                .outcome = TransactionOutcome::Committed;
             Some(())
         },
     ),
@@ -335,8 +338,9 @@ const CHANGES: [(&str, Invariant, Spoil); 11] = [
         Invariant::ExactlyOnce,
         |history| {
             let mut transactions = history.transactions.iter_mut().rev();
-            let committed =
-                |it: &&mut Transaction| it.outcome == TransactionOutcome::Committed && it.from > 0;
+            let committed = |transaction: &&mut Transaction| {
+                transaction.outcome == TransactionOutcome::Committed && transaction.from > 0
+            };
             transactions.find(committed)?.from -= 1;
             Some(())
         },
@@ -352,11 +356,11 @@ fn transaction<'a>(
     outcome: &TransactionOutcome,
 ) -> Option<&'a mut Transaction> {
     let mut transactions = history.transactions.iter_mut();
-    transactions.find(|it| it.outcome == *outcome)
+    transactions.find(|transaction| transaction.outcome == *outcome)
 }
 
 #[test]
-fn every_change_is_noticed() {
+fn every_mutation_is_detected() {
     for (name, invariant, spoil) in CHANGES {
         let mut spoilt = 0;
         for seed in 0..40 {

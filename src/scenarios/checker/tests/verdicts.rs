@@ -17,7 +17,7 @@ fn unknown(history: &History, reason: &str) {
 }
 
 #[test]
-fn no_clean_history_is_accused() {
+fn no_clean_history_fails() {
     for seed in 0..200 {
         let shape = Shape {
             partitions: 1 + seed as u32 % 4,
@@ -57,7 +57,7 @@ fn a_stored_history_has_the_same_verdict() {
 }
 
 #[test]
-fn too_few_acks_are_unknown() {
+fn too_few_acks_are_inconclusive() {
     let claimed = |claimed| Shape {
         claimed,
         ..Shape::SMALL
@@ -69,7 +69,7 @@ fn too_few_acks_are_unknown() {
 }
 
 #[test]
-fn too_few_records_to_seal_segments_are_unknown() {
+fn too_few_records_to_seal_segments_are_inconclusive() {
     let mut history = clean(1, Shape::SMALL);
     history.header.minimum.each = 1;
     assert_eq!(check_history(&history).verdict, Verdict::Passed);
@@ -97,14 +97,14 @@ fn a_phase_without_quorum_needs_no_acks() {
 }
 
 #[test]
-fn a_missing_phase_is_unknown() {
+fn a_missing_phase_is_inconclusive() {
     let mut history = clean(1, Shape::SMALL);
     history.phases.retain(|mark| mark.phase != Phase::After);
     unknown(&history, "no phase after the fault");
 }
 
 #[test]
-fn an_unproven_or_missing_fault_is_unknown() {
+fn an_unproven_or_missing_fault_is_inconclusive() {
     let mut history = clean(1, Shape::SMALL);
     history.faults[0].proven = None;
     unknown(&history, "no proof of the fault at 0.0");
@@ -113,7 +113,7 @@ fn an_unproven_or_missing_fault_is_unknown() {
 }
 
 #[test]
-fn a_claimed_leader_change_must_be_seen() {
+fn a_required_leader_change_must_be_observed() {
     let mut history = clean(1, Shape::SMALL);
     let healed = history.healed.unwrap();
     history.metadata.retain(|seen| seen.at >= healed);
@@ -121,14 +121,14 @@ fn a_claimed_leader_change_must_be_seen() {
 }
 
 #[test]
-fn faults_that_were_not_healed_are_unknown() {
+fn unhealed_faults_are_inconclusive() {
     let mut history = clean(1, Shape::SMALL);
     history.healed = None;
     unknown(&history, "the faults were not healed");
 }
 
 #[test]
-fn an_interrupted_scenario_is_unknown() {
+fn an_interrupted_scenario_is_inconclusive() {
     let mut history = clean(1, Shape::SMALL);
     if let Some(end) = &mut history.end {
         end.how = EndReason::Interrupted;
@@ -139,7 +139,7 @@ fn an_interrupted_scenario_is_unknown() {
 }
 
 #[test]
-fn an_invariant_that_saw_nothing_is_unknown_unless_it_has_no_matter() {
+fn an_invariant_without_evidence_is_inconclusive_unless_it_is_skipped() {
     let mut history = clean(1, Shape::SMALL);
     history.commits.clear();
     history.committed.clear();
@@ -161,7 +161,7 @@ fn an_invariant_that_saw_nothing_is_unknown_unless_it_has_no_matter() {
 }
 
 #[test]
-fn nothing_seen_is_nothing_counted() {
+fn a_history_without_records_has_no_counts() {
     let mut history = clean(1, Shape::SMALL);
     history.replicas.clear();
     history.attempts.clear();

@@ -224,7 +224,7 @@ fn failover() -> TestHistory {
 }
 
 #[test]
-fn what_no_event_shows_is_not_measured() {
+fn a_metric_without_events_is_not_measured() {
     assert_eq!(TestHistory::new().measure(), Metrics::default());
 }
 
@@ -257,7 +257,7 @@ fn an_election_ends_when_a_survivor_names_another_leader_of_a_later_epoch() {
 }
 
 #[test]
-fn an_election_that_nobody_saw_is_not_measured() {
+fn an_unobserved_election_is_not_measured() {
     assert_eq!(failover().measure().measured(Metric::Election), None);
 }
 
@@ -279,7 +279,7 @@ fn failover_ends_with_the_new_leaders_first_ack() {
 }
 
 #[test]
-fn a_late_ack_of_the_old_leader_is_none_of_the_new_one() {
+fn a_late_ack_of_the_old_leader_does_not_end_the_failover() {
     let history = failover().ack(105, 1);
     assert_eq!(history.measure().measured(Metric::Failover), None);
     let history = history.ack(150, 3);
@@ -299,7 +299,7 @@ fn the_end_of_the_load_is_no_gap_but_failures_at_its_end_are() {
 }
 
 #[test]
-fn a_follower_takes_no_leader_with_it() {
+fn killing_a_follower_is_not_a_failover() {
     let history = TestHistory::new()
         .reported(1, 2, 1, 4, &[1, 2, 3])
         .acks(&[10, 40], 1)
@@ -315,7 +315,7 @@ fn a_follower_takes_no_leader_with_it() {
 }
 
 #[test]
-fn the_leader_is_who_acked_since_the_metadata_was_told() {
+fn a_newer_ack_overrides_the_leader_from_metadata() {
     let history = TestHistory::new()
         .reported(1, 2, 1, 4, &[1, 2, 3])
         .acks(&[10], 1)
@@ -329,7 +329,7 @@ fn the_leader_is_who_acked_since_the_metadata_was_told() {
 }
 
 #[test]
-fn a_cut_takes_the_leader_only_from_the_majoritys_side() {
+fn a_cut_is_a_failover_only_if_it_separates_the_leader_from_a_majority() {
     let isolated = [(1, 2), (1, 3)];
     let cut = |edges: &[(u64, u64)]| {
         TestHistory::new()
@@ -383,7 +383,7 @@ fn a_fault_that_comes_after_the_failover_does_not_undo_it() {
 }
 
 #[test]
-fn a_stop_is_a_handover_and_a_shutdown() {
+fn a_graceful_stop_is_measured_as_handover_and_shutdown() {
     let history = TestHistory::new()
         .acks(&[10, 90], 1)
         .fault(100, FaultKind::Stop, &[1], &[])
@@ -403,14 +403,14 @@ fn a_stop_is_a_handover_and_a_shutdown() {
 }
 
 #[test]
-fn values_are_told_in_their_unit() {
+fn metric_values_are_reported_in_their_unit() {
     let metrics = failover().acks(&[160], 2).measure();
     assert_eq!(metrics.value(Metric::Failover), Some(60.0));
     assert_eq!(metrics.value(Metric::Formation), None);
 }
 
 #[test]
-fn each_figure_is_one_of_the_values() {
+fn percentiles_are_not_interpolated() {
     let distribution = Distribution::of((1..=20).rev().map(f64::from)).unwrap();
     let figures = (
         distribution.min,

@@ -11,7 +11,7 @@ fn restarted() -> TestHistory {
 }
 
 #[test]
-fn a_node_is_back_when_its_log_and_the_isr_say_so() {
+fn a_node_has_rejoined_when_it_has_caught_up_and_is_in_the_isr() {
     let behind = restarted()
         .reported(105, 1, 1, 4, &[1, 2, 3])
         .log_end(110, 1, 40)

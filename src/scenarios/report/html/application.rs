@@ -71,26 +71,29 @@ fn timeline(report: &ApplicationReport) -> Markup {
         .clients
         .iter()
         .enumerate()
-        .filter(|(_, it)| it.is_active())
+        .filter(|(_, client)| client.is_active())
         .collect();
-    clients.sort_by_key(|(_, it)| std::cmp::Reverse(it.produced + it.consumed));
+    clients.sort_by_key(|(_, client)| std::cmp::Reverse(client.produced + client.consumed));
     let mut parts = vec![heading("Cluster"), faults(traffic, axis)];
     for (client, summary) in clients.into_iter().take(CLIENTS) {
         parts.push(heading(&summary.client_id));
         let acked = traffic
             .batches
             .iter()
-            .filter(|it| it.client == client && it.acked().is_some());
+            .filter(|batch| batch.client == client && batch.acked().is_some());
         parts.extend(chart(
             ("acknowledged", "c0"),
             axis,
-            acked.map(|it| (it.ended, it.records.into())),
+            acked.map(|batch| (batch.ended, batch.records.into())),
         ));
-        let fetched = traffic.fetches.iter().filter(|it| it.client == client);
+        let fetched = traffic
+            .fetches
+            .iter()
+            .filter(|fetch| fetch.client == client);
         parts.extend(chart(
             ("fetched", "c1"),
             axis,
-            fetched.map(|it| (it.at, it.records)),
+            fetched.map(|fetch| (fetch.at, fetch.records)),
         ));
         parts.extend(incidents(traffic, client, axis));
     }
@@ -160,7 +163,7 @@ fn faults(traffic: &Traffic, axis: Axis) -> TimelinePart {
         .faults
         .iter()
         .skip(1)
-        .map(|it| extent(it, axis).0)
+        .map(|later| extent(later, axis).0)
         .chain([RIGHT]);
     let rows = html! {
         (label("faults", 12.0))
@@ -215,7 +218,11 @@ fn chart(
 /// A row of errors and a row of rebalances, if the client had any.
 fn incidents(traffic: &Traffic, client: usize, axis: Axis) -> impl Iterator<Item = TimelinePart> {
     let mut rows = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for incident in traffic.incidents.iter().filter(|it| it.client == client) {
+    for incident in traffic
+        .incidents
+        .iter()
+        .filter(|incident| incident.client == client)
+    {
         let (row, what) = match incident.kind {
             IncidentKind::Error(code) => (("errors", "missed"), ErrorCode(code).name()),
             IncidentKind::NoResponse => (("errors", "missed"), "no response".into()),

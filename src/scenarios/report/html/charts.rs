@@ -53,6 +53,7 @@ fn limit(data: &TimelineData, bins: Range<usize>) -> f64 {
     (wanted / step).ceil() * step
 }
 
+/// The SVG chart of acked records over time.
 pub fn acks(data: &TimelineData, layout: &Layout) -> Markup {
     let bins = bins(data, layout.axis);
     let limit = limit(data, bins.clone());
@@ -190,6 +191,7 @@ pub fn readout(data: &TimelineData, shown: Axis) -> String {
     windows.collect::<Vec<_>>().join(";")
 }
 
+/// The SVG chart of latencies over time.
 pub fn latencies(data: &TimelineData, layout: &Layout) -> Markup {
     let latencies = shown_of(data, layout.axis);
     let scale = Scale::of(&latencies, layout.latency);

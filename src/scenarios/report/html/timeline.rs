@@ -332,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_round() {
+    fn axis_steps_are_round_numbers() {
         let steps = [0.9, 1.0, 1.1, 3.0, 70.0].map(round_step);
         for (step, wanted) in steps.into_iter().zip([1.0, 1.0, 2.0, 5.0, 100.0]) {
             assert!((step - wanted).abs() < 1e-9, "{step} for {wanted}");
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_lie_inside_and_are_told_in_seconds() {
+    fn ticks_are_within_the_axis_and_labeled_in_seconds() {
         let axis = Axis {
             from: Micros(1_910_000),
             to: Micros(2_400_000),

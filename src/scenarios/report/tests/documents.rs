@@ -5,7 +5,7 @@ use super::*;
 use crate::scenarios::checker::{Conclusion, Verdict};
 
 #[test]
-fn the_samples_are_what_they_say() {
+fn the_good_sample_passes_and_the_lossy_sample_fails() {
     assert_eq!(SampleRun::good().run().conclusion, Conclusion::Pass);
     let lossy = SampleRun::lossy().run();
     assert_eq!(lossy.conclusion, Conclusion::Fail);
@@ -13,14 +13,14 @@ fn the_samples_are_what_they_say() {
 }
 
 #[test]
-fn data_has_the_shape_of_the_contract() {
+fn json_data_matches_its_snapshot() {
     insta::assert_json_snapshot!(data(&samples::one_of_each()), {
         ".scenarios[].anomalies" => "[anomalies]",
     });
 }
 
 #[test]
-fn scenarios_that_were_not_run_are_named() {
+fn scenarios_that_were_not_run_are_reported() {
     let mut report = samples::report(vec![samples::scenario(&[SampleRun::good()])]);
     let text = |report: &Report| {
         let lines = summary(report).into_iter();
@@ -39,7 +39,7 @@ fn scenarios_that_were_not_run_are_named() {
 }
 
 #[test]
-fn the_file_traces_each_figure_to_its_events() {
+fn the_json_report_links_each_metric_to_its_events() {
     let full = full(&samples::report(vec![samples::scenario(&[
         SampleRun::good(),
     ])]));
@@ -55,7 +55,7 @@ fn the_file_traces_each_figure_to_its_events() {
 }
 
 #[test]
-fn what_was_not_examined_is_null() {
+fn unmeasured_values_are_null() {
     let data = data(&samples::report(vec![samples::checked(
         SampleRun::interrupted(),
         Verdict::Unknown,
@@ -68,7 +68,7 @@ fn what_was_not_examined_is_null() {
 }
 
 #[test]
-fn junit_keeps_its_shape() {
+fn junit_xml_matches_its_snapshot() {
     let report = samples::report(vec![
         samples::checked(SampleRun::good(), Verdict::Failed),
         samples::checked(SampleRun::interrupted(), Verdict::Unknown),
@@ -79,7 +79,7 @@ fn junit_keeps_its_shape() {
 }
 
 #[test]
-fn no_string_leaves_its_place() {
+fn strings_are_escaped_in_html_and_junit() {
     let report = samples::report(vec![samples::scenario(&[SampleRun::hostile()])]);
     for text in [html(&report), junit(&report)] {
         assert_balanced(&text);
@@ -101,7 +101,7 @@ fn no_string_leaves_its_place() {
 }
 
 #[test]
-fn the_page_asks_the_network_for_nothing() {
+fn the_html_report_loads_no_external_resources() {
     let page = html(&samples::one_of_each());
     assert_balanced(&page);
     for foreign in ["http://", "https://", "//cdn", "url(", "@import", "<link"] {
@@ -115,7 +115,7 @@ fn the_page_asks_the_network_for_nothing() {
 }
 
 #[test]
-fn the_page_shows_every_conclusion_by_word() {
+fn the_html_report_shows_each_conclusion_as_text() {
     let page = html(&samples::one_of_each());
     for word in ["PASS", "FAIL", "UNKNOWN", "INTERRUPTED", "Not measured"] {
         assert!(page.contains(word), "{word}");
@@ -123,7 +123,7 @@ fn the_page_shows_every_conclusion_by_word() {
 }
 
 #[test]
-fn many_runs_do_not_make_an_endless_page() {
+fn the_html_report_stays_bounded_with_many_runs() {
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
     let run = scenario.runs[0].clone();
     scenario.runs = vec![run; 40];

@@ -23,7 +23,7 @@ fn leftovers(dir: &std::path::Path) -> NodeFiles {
 }
 
 #[test]
-fn a_directory_holds_all_that_was_found_out() {
+fn the_report_directory_has_all_output_files() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path().join("report");
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Failed);
@@ -71,7 +71,7 @@ fn data_is_kept_only_of_a_run_that_did_not_pass() {
 }
 
 #[test]
-fn what_cannot_be_copied_is_named() {
+fn a_file_that_cannot_be_copied_is_reported() {
     let temporary = tempfile::tempdir().unwrap();
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
     let node_files = leftovers(temporary.path());

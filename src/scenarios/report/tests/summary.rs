@@ -24,7 +24,7 @@ const ORIGINAL: [&str; 6] = [
 ];
 
 #[test]
-fn metrics_keep_their_order_and_ours_follow() {
+fn summary_metrics_have_a_fixed_order() {
     let lines = lines(&ORIGINAL);
     let metrics = lines
         .iter()
@@ -53,7 +53,7 @@ fn metrics_keep_their_order_and_ours_follow() {
 }
 
 #[test]
-fn each_scenario_begins_with_what_it_was_made_for() {
+fn each_summary_line_begins_with_the_main_metric_of_its_scenario() {
     let text = lines(&ORIGINAL).join("\n");
     for start in [
         "Clean Startup (0.21s formation, 3/3 nodes healthy, ",

@@ -32,14 +32,15 @@ pub struct AckedRecords {
 }
 
 impl AckedRecords {
+    /// The offset after the last acked record, or 0.
     pub fn end(&self) -> i64 {
         self.records
             .last_key_value()
             .map_or(0, |(offset, _)| offset + 1)
     }
 
-    /// Checks that the replica has each acked record that nothing may have removed. Returns the number of
-    /// removed records.
+    /// Compares a replica with the acks, and returns the number of records that `removal` has removed. Fails
+    /// if a record is duplicated, changed or lost.
     pub fn check(&self, log: &ReplicaLog, removal: Removal) -> Result<usize, Unmet> {
         let mut values = BTreeSet::new();
         if let Some(copy) = log

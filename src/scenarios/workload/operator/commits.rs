@@ -35,7 +35,8 @@ impl GroupCommits {
 }
 
 impl Operator {
-    /// Creates the topic again through one broker. Then waits until each group works.
+    /// Creates the topic again through one broker. Then waits until each group works. Fails if a step takes
+    /// longer than `limit`.
     pub async fn create_again_through(
         &mut self,
         node: NodeId,
@@ -54,7 +55,7 @@ impl Operator {
         self.verify_groups(limit).await
     }
 
-    /// The coordinators of the groups, according to one broker.
+    /// The coordinators of the groups, according to one broker. Fails if a FindCoordinator request fails.
     pub async fn coordinators(&self, node: NodeId) -> Result<Vec<NodeId>, CallError> {
         let broker = Admin::connect(self.context.brokers[&node], self.timeout()).await?;
         let mut nodes = Vec::new();
@@ -69,7 +70,8 @@ impl Operator {
         Ok(nodes)
     }
 
-    /// Waits until each group has returned its offset and committed a new one.
+    /// Waits until each group has returned its offset and committed a new one. Fails if a step takes longer
+    /// than `limit`.
     pub(super) async fn verify_groups(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         for group in 0..GROUPS {
             let what = format!("group {} commits an offset", self.group_id(group));
@@ -81,7 +83,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Records a wrong offset as a failed expectation, and commits the next one.
+    /// Records a wrong offset as a failed expectation, and commits the next one. Fails if the coordinator
+    /// cannot be reached, or returns an error.
     pub(super) async fn check_and_commit(&mut self, group: usize) -> RequestResult {
         let (id, timeout) = (self.group_id(group), self.timeout());
         let found = self

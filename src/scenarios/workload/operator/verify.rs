@@ -18,7 +18,8 @@ const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
 
 impl Operator {
-    /// Waits until the topic, its transactional id and its groups work, and compares each replica with the acks.
+    /// Waits until the topic, its transactional id and its groups work, and compares each replica with the
+    /// acks. Fails if a step takes longer than `limit`.
     pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         self.timeout = ANSWER_TIMEOUT;
         let what = format!("{} accepts records", self.topic);
@@ -37,7 +38,8 @@ impl Operator {
         self.compare(limit).await.map(drop)
     }
 
-    /// Waits until each replica has removed a record. Otherwise the comparisons would prove little.
+    /// Waits until each replica has removed a record. Otherwise the comparisons would prove little. Fails if
+    /// a step takes longer than `limit`.
     pub async fn verify_removal(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);

@@ -102,6 +102,7 @@ impl RequestFilter {
 }
 
 impl ClientEffect {
+    /// `None` if the effect applies to whole connections instead of selected requests.
     pub fn filter(&self) -> Option<&RequestFilter> {
         match self {
             Self::LoseResponse(filter) | Self::Fail(filter, _) => Some(filter),

@@ -29,6 +29,7 @@ impl FileClass {
         Self::Wal,
     ];
 
+    /// Whether a file belongs to this class, judged by its name.
     pub fn holds(self, path: &Path) -> bool {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let in_wal = name.starts_with("wal-");

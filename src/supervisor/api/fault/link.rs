@@ -124,6 +124,7 @@ impl LinkFault {
     }
 }
 
+/// Fails if the delay is zero or above [`MAX_DELAY`].
 pub fn check_delay(delay: Duration) -> Result<(), FaultError> {
     if delay.is_zero() || delay > MAX_DELAY {
         return Err(FaultError::Delay(delay));
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_parts_groups_both_ways_and_leaves_the_unnamed_alone() {
+    fn a_partition_cuts_groups_both_ways_and_spares_unlisted_nodes() {
         let fault = LinkFault::Partition(vec![group(&[1, 2])]);
         assert_eq!(fault.on(ONE, TWO), LinkEffect::Pass);
         for (from, to) in [(ONE, THREE), (THREE, ONE), (TWO, THREE), (THREE, NodeId(4))] {
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_is_one_way_and_slow_is_both() {
+    fn a_cut_is_one_way_and_a_delay_is_two_way() {
         let cut = LinkFault::Cut { from: ONE, to: TWO };
         assert_eq!(cut.on(ONE, TWO), LinkEffect::Drop);
         assert_eq!(cut.on(TWO, ONE), LinkEffect::Pass);
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_makes_no_sense_says_why() {
+    fn an_invalid_fault_is_rejected_with_a_reason() {
         let nodes = group(&[1, 2, 3]);
         let check = |fault: LinkFault| fault.check(&nodes).unwrap_err();
         let cut = |from, to| LinkFault::Cut { from, to };
@@ -262,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_told_in_words() {
+    fn faults_have_readable_descriptions() {
         let shown = |fault: LinkFault| fault.to_string();
         assert_eq!(
             shown(LinkFault::Cut { from: ONE, to: TWO }),

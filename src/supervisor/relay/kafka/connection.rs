@@ -74,6 +74,7 @@ struct PendingRequest<'a> {
 /// `None` stands for a request that was not decoded.
 type QueuedRequest<'a> = Option<PendingRequest<'a>>;
 
+/// Relays a Kafka client's connection to its node until it ends.
 pub async fn relay(mut client: TcpStream, route: ClientRoute) {
     if exchange(&mut client, route).await.is_err() {
         // Resets the connection. This fails only if it has ended already.
@@ -235,7 +236,10 @@ impl ClientConnection {
                 Some(pending) = queue.recv() => pending,
                 () = responses.closed() => return Ok(()),
             };
-            let bytes = match pending.as_ref().and_then(|it| it.rejection.as_ref()) {
+            let bytes = match pending
+                .as_ref()
+                .and_then(|request| request.rejection.as_ref())
+            {
                 Some(Rejection::Whole(_)) => Some(Bytes::new()),
                 _ => responses.next(self).await,
             };
@@ -306,7 +310,7 @@ impl ClientConnection {
         let lost = self.use_fault(api, |effect| match effect {
             ClientEffect::LoseResponse(filter) => result_codes(response)
                 .into_iter()
-                .find(|it| it.code == 0 && filter.selects(it.topic)),
+                .find(|result| result.code == 0 && filter.selects(result.topic)),
             _ => None,
         });
         lost.is_some()

@@ -40,6 +40,7 @@ pub struct ClientRelays {
     runtime: RelayRuntime,
 }
 
+/// The error for a cluster without client relays.
 pub fn no_client_links(cluster: &str) -> ControlError {
     let message = format!("cluster {cluster} has no relays between clients and nodes");
     ControlError::new(ControlErrorCode::Precondition, message)
@@ -47,7 +48,7 @@ pub fn no_client_links(cluster: &str) -> ControlError {
 }
 
 impl ClientRelays {
-    /// `None` if the cluster has no such relays.
+    /// `None` if the cluster has no such relays. Fails if their thread cannot start.
     pub fn start(spec: &ClusterSpec) -> io::Result<Option<Self>> {
         let listeners: Vec<_> = spec
             .client_links
@@ -71,6 +72,7 @@ impl ClientRelays {
         }))
     }
 
+    /// Opens a node's relay port on each listener. Fails if a port cannot be bound.
     pub fn listen(&mut self, node: NodeId, kafka_port: u16) -> Result<(), BindError> {
         let _entered = self.runtime.handle().enter();
         let mut tasks = JoinSet::new();

@@ -45,6 +45,7 @@ pub struct ResultCode<'a> {
     offset: i64,
 }
 
+/// The error codes of a response, by partition where it has them; empty for APIs that are not observed.
 pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
     let of = |topic, index, code| ResultCode {
         topic,
@@ -57,16 +58,22 @@ pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
         ($topics:expr, $name:ident) => {
             $topics.iter().flat_map(|topic| {
                 let all = topic.partitions.iter();
-                all.map(|it| of(topic.$name.as_str(), it.partition_index, it.error_code))
+                all.map(|partition| {
+                    of(
+                        topic.$name.as_str(),
+                        partition.partition_index,
+                        partition.error_code,
+                    )
+                })
             })
         };
     }
     match response {
         ResponseKind::Produce(it) => {
             let results = it.responses.iter().flat_map(|topic| {
-                topic.partition_responses.iter().map(|it| ResultCode {
-                    offset: it.base_offset,
-                    ..of(topic.name.as_str(), it.index, it.error_code)
+                topic.partition_responses.iter().map(|result| ResultCode {
+                    offset: result.base_offset,
+                    ..of(topic.name.as_str(), result.index, result.error_code)
                 })
             });
             results.collect()
@@ -76,7 +83,10 @@ pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
         ResponseKind::TxnOffsetCommit(it) => partitions!(it.topics, name).collect(),
         ResponseKind::Metadata(it) => {
             let results = it.topics.iter().map(|topic| {
-                let codes = topic.partitions.iter().map(|it| it.error_code);
+                let codes = topic
+                    .partitions
+                    .iter()
+                    .map(|partition| partition.error_code);
                 let name = topic.name.as_ref().map_or("", |name| name.as_str());
                 of(name, -1, codes.max().unwrap_or(topic.error_code))
             });
@@ -85,7 +95,7 @@ pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
         ResponseKind::FindCoordinator(it) => whole(
             it.coordinators
                 .first()
-                .map_or(it.error_code, |it| it.error_code),
+                .map_or(it.error_code, |coordinator| coordinator.error_code),
         ),
         ResponseKind::JoinGroup(it) => whole(it.error_code),
         ResponseKind::InitProducerId(it) => whole(it.error_code),
@@ -108,7 +118,7 @@ fn batches(records: Option<&Bytes>) -> impl Iterator<Item = (BatchHeader, Bytes)
 fn result_of<'a>(results: &'a [ResultCode<'a>], of: &Partition) -> Option<&'a ResultCode<'a>> {
     results
         .iter()
-        .find(|it| it.index == of.index && it.topic == &*of.topic)
+        .find(|result| result.index == of.index && result.topic == &*of.topic)
 }
 
 impl ConnectionObserver {
@@ -128,13 +138,15 @@ impl ConnectionObserver {
 
     /// Whether the client has this id, or belongs to this group.
     pub fn is_named(&self, name: &str) -> bool {
-        self.client_id == name || self.with_client(|it| it.groups.contains(name)) == Some(true)
+        self.client_id == name
+            || self.with_client(|client| client.groups.contains(name)) == Some(true)
     }
 
     fn with_client<T>(&self, access: impl FnOnce(&mut Client) -> T) -> Option<T> {
         self.recorder.lock().client(self.client).map(access)
     }
 
+    /// Notes a request. Pass its response to [`ObservedRequest::answered`].
     pub fn request(&self, body: RequestKind) -> ObservedRequest<'_> {
         let sent = self.recorder.lock().now();
         self.with_client(|client| match &body {
@@ -244,7 +256,10 @@ impl ObservedRequest<'_> {
     /// Records the response that the client gets.
     pub fn answered(mut self, response: &ResponseKind, positions: &mut FetchPositions) {
         let results = result_codes(response);
-        let error = results.iter().map(|it| it.code).find(|code| *code != 0);
+        let error = results
+            .iter()
+            .map(|result| result.code)
+            .find(|code| *code != 0);
         if let Some(code) = error.filter(|code| !ROUTINE.contains(code)) {
             self.observer.note_incident(IncidentKind::Error(code));
         }
@@ -271,8 +286,8 @@ impl ObservedRequest<'_> {
                         other => {
                             let records = Records::of(&bytes).into_iter().flatten().flatten();
                             BatchResult::Unacked {
-                                error: other.map(|it| it.code),
-                                digests: records.map(|it| digest(&it)).collect(),
+                                error: other.map(|result| result.code),
+                                digests: records.map(|record| digest(&record)).collect(),
                             }
                         }
                     };
@@ -317,10 +332,10 @@ impl ObservedRequest<'_> {
             ($request:expr) => {
                 Vec::from_iter($request.topics.iter().flat_map(|topic| {
                     let all = topic.partitions.iter();
-                    all.map(|it| {
+                    all.map(|commit| {
                         (
-                            partition(&topic.name, it.partition_index),
-                            it.committed_offset,
+                            partition(&topic.name, commit.partition_index),
+                            commit.committed_offset,
                         )
                     })
                 }))
@@ -332,7 +347,8 @@ impl ObservedRequest<'_> {
             _ => return,
         };
         for (partition, offset) in offsets {
-            if offset >= 0 && result_of(results, &partition).is_some_and(|it| it.code == 0) {
+            if offset >= 0 && result_of(results, &partition).is_some_and(|result| result.code == 0)
+            {
                 let commit = CommittedOffset {
                     client: self.observer.client,
                     group: group.as_str().into(),

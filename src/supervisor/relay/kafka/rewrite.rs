@@ -49,6 +49,7 @@ pub fn limit_fetch(request: &mut RequestKind) -> bool {
     }
 }
 
+/// `None` for an API that the relay does not decode.
 pub fn decoded_api(key: i16) -> Option<ApiKey> {
     DECODED.into_iter().find(|api| *api as i16 == key)
 }
@@ -60,7 +61,8 @@ pub enum Rejection {
     Part(ResponseKind, Box<RequestKind>),
 }
 
-/// `None` if the filter selects nothing, and for requests that only read: see [`fail_response`].
+/// Builds an error response with `code` for the selected part of a request. `None` if the filter selects
+/// nothing, and for requests that only read: see [`fail_response`].
 pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Option<Rejection> {
     let mut rest = request.clone();
     let (response, rejected, left) = match &mut rest {
@@ -70,13 +72,13 @@ pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Optio
                 .with_base_offset(-1);
             let topics = request
                 .topic_data
-                .extract_if(.., |it| filter.selects(&it.name));
+                .extract_if(.., |topic| filter.selects(&topic.name));
             let topics: Vec<_> = topics
                 .map(|topic| {
                     let errors = topic
                         .partition_data
                         .iter()
-                        .map(|it| error.clone().with_index(it.index));
+                        .map(|partition| error.clone().with_index(partition.index));
                     TopicProduceResponse::default()
                         .with_partition_responses(errors.collect())
                         .with_name(topic.name)
@@ -90,13 +92,16 @@ pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Optio
         }
         RequestKind::OffsetCommit(request) => {
             let error = OffsetCommitResponsePartition::default().with_error_code(code);
-            let topics = request.topics.extract_if(.., |it| filter.selects(&it.name));
+            let topics = request
+                .topics
+                .extract_if(.., |topic| filter.selects(&topic.name));
             let topics: Vec<_> = topics
                 .map(|topic| {
-                    let errors = topic
-                        .partitions
-                        .iter()
-                        .map(|it| error.clone().with_partition_index(it.partition_index));
+                    let errors = topic.partitions.iter().map(|partition| {
+                        error
+                            .clone()
+                            .with_partition_index(partition.partition_index)
+                    });
                     OffsetCommitResponseTopic::default()
                         .with_partitions(errors.collect())
                         .with_name(topic.name)
@@ -147,7 +152,7 @@ pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: 
             let topics = response
                 .responses
                 .iter_mut()
-                .filter(|it| filter.selects(&it.topic));
+                .filter(|topic| filter.selects(&topic.topic));
             for it in topics.flat_map(|topic| &mut topic.partitions) {
                 (it.error_code, it.records, failed) = (code, Some(Bytes::new()), true);
                 (

@@ -106,7 +106,7 @@ async fn carries_pings(client: &TcpStream, server: &TcpStream) -> bool {
     from_client == [0]
 }
 
-/// Sets the socket options with which a connection always ends in a reset.
+/// Sets the socket options with which a connection always ends in a reset. Fails if `setsockopt` does.
 pub fn prepare(client: &TcpStream) -> io::Result<()> {
     client.set_zero_linger()?;
     client.set_nodelay(true)

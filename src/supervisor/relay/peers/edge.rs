@@ -81,8 +81,8 @@ pub struct Relay {
 pub struct RelayControl(watch::Sender<EdgeState>);
 
 impl Relay {
-    /// Must be called within the tokio runtime that serves the ping connections; `data` serves all
-    /// others.
+    /// Must be called within the tokio runtime that serves the ping connections; `data` serves all others.
+    /// Fails if `listen` cannot be bound.
     pub fn start(
         listen: SocketAddr,
         upstream: SocketAddr,
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_end_of_a_drop_and_a_reset_reset() {
+    fn connections_are_reset_only_by_a_reset_fault_or_the_end_of_a_drop() {
         use LinkEffect::{Delay, Drop, Pass, Reset};
         let slow = Delay(std::time::Duration::from_millis(1));
         let whole = EdgeState::NO_FAULTS;

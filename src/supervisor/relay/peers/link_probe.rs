@@ -142,7 +142,7 @@ mod tests {
     const SOON: Duration = Duration::from_millis(50);
 
     #[tokio::test]
-    async fn silence_and_refusal_are_told_apart_from_an_answer() {
+    async fn a_probe_distinguishes_timeout_refusal_and_response() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let silent = answers(addr, PREFACE, SOON).await.unwrap_err();

@@ -57,7 +57,7 @@ struct RelayRuntimes {
 }
 
 impl Relays {
-    /// Starts the relays of the N(N-1) edges.
+    /// Starts the relays of the N(N-1) edges. Fails if a thread cannot start, or a port cannot be bound.
     pub fn start(plan: &PortPlan, engine: &Engine) -> io::Result<Self> {
         let runtimes = RelayRuntimes {
             pings: RelayRuntime::open("relay-pings")?,

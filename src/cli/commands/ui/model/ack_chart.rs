@@ -193,6 +193,7 @@ impl AckChart {
         longest
     }
 
+    /// The number of stalled partitions in the newest column.
     pub fn stalled(&self) -> usize {
         self.columns.back().map_or(0, |column| column.stalled)
     }
@@ -314,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_there_before_is_not_acked_now() {
+    fn records_from_before_the_first_sample_are_not_counted() {
         let mut chart = AckChart::default();
         assert!(!chart.sample(&sample(1_000_000)));
         assert!(!chart.sample(&sample(1_000_000)));
@@ -356,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_counts_while_everybody_is_silent_and_ends_with_the_flow() {
+    fn a_gap_lasts_while_no_node_responds_and_ends_with_new_records() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         let silence = StatusSample {
@@ -386,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flow_that_is_ended_on_purpose_is_no_outage() {
+    fn stopping_the_load_on_purpose_is_not_an_outage() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         chart.expect_none();
@@ -397,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flow_that_ended_among_the_well_was_no_outage() {
+    fn load_that_ends_on_a_healthy_cluster_is_not_an_outage() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         for _ in 0..ENDED_IF_HEALTHY - 1 {
@@ -410,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn while_something_is_wrong_a_flow_ends_late() {
+    fn a_stall_without_a_leader_stays_recorded_as_a_gap() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         let mut leaderless = sample(high);

@@ -29,6 +29,7 @@ pub enum QuitChoice {
 }
 
 impl Model {
+    /// Handles a key. `None` if it needs no action outside the model.
     pub fn press(&mut self, key: KeyEvent) -> Option<Effect> {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         let is_interrupt = control && key.code == KeyCode::Char('c');
@@ -133,7 +134,8 @@ impl Model {
         }
     }
 
-    /// The command that a key runs for the selected node. Some keys depend on the node's state.
+    /// The command that a key runs for the selected node. Some keys depend on the node's state. `None` if no
+    /// node is selected, or the key has no command for it.
     pub fn node_command(&self, key: char) -> Option<DashboardCommand> {
         let node = self.node()?;
         let action = match key {
@@ -252,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_cluster_nothing_is_done() {
+    fn keys_run_no_command_without_a_cluster() {
         let mut model = Model::new(String::from("dev"), Ownership::Theirs);
         for key in ['k', 'h', 'x', 'w'] {
             assert_eq!(press_char(&mut model, key), None);
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_is_typed_kept_and_given_up() {
+    fn a_filter_can_be_typed_applied_and_cleared() {
         let mut model = model(Ownership::Theirs);
         for key in "/abk".chars() {
             assert_eq!(press_char(&mut model, key), None, "no node is killed");
@@ -292,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_own_cluster_is_asked_about_at_the_end() {
+    fn quitting_prompts_only_if_the_dashboard_started_the_cluster() {
         let leave = |leave| Some(Effect::Leave(leave));
         let mut theirs = model(Ownership::Theirs);
         assert_eq!(press_char(&mut theirs, 'q'), leave(QuitChoice::Detach));

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_and_a_node_choose_lines() {
+    fn lines_are_filtered_by_pattern_and_node() {
         let mut pane = LogPane::default();
         assert!(pane.add(vec![line(1, "INFO up"), line(2, "ERROR down")]));
         pane.set_filter("err");
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_half_typed_expression_hides_nothing_and_says_so() {
+    fn an_invalid_regex_is_flagged_and_hides_no_lines() {
         let mut pane = LogPane::default();
         pane.add(vec![line(1, "one")]);
         pane.set_filter("(o");

@@ -194,6 +194,7 @@ impl Model {
         nodes.map(|node| node.id).collect()
     }
 
+    /// The selected node; `None` without a connection to the cluster.
     pub fn node(&self) -> Option<&NodeView> {
         self.status()?.nodes.get(self.selected)
     }

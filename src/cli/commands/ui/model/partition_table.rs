@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_of_the_highest_term_is_believed() {
+    fn the_leader_with_the_highest_term_is_shown() {
         let mut old = partition("t", 0, 1, 7);
         old.role = ReplicaRole::Leader;
         let mut new = partition("t", 0, 2, 9);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_says_nothing_is_silent_and_one_without_a_replica_is_absent() {
+    fn an_unresponsive_node_is_distinguished_from_one_without_a_replica() {
         let mut status = partition("t", 0, 1, 7);
         status.replicas = vec![NodeId(1), NodeId(2)];
         let rows = rows(&[node(1, vec![status])]);

@@ -42,7 +42,7 @@ fn nothing_is_drawn_again_when_nothing_changed() {
 }
 
 #[test]
-fn a_node_that_stops_answering_falls_silent_on_the_board() {
+fn an_unresponsive_node_is_marked_silent_in_the_partition_table() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     assert_eq!(model.rows[0].cells[0], ReplicaCell::Leader);
@@ -57,7 +57,7 @@ fn a_node_that_stops_answering_falls_silent_on_the_board() {
 }
 
 #[test]
-fn a_node_that_died_is_silent_at_once() {
+fn an_exited_node_is_marked_silent_at_once() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     let mut status = cluster();
@@ -68,7 +68,7 @@ fn a_node_that_died_is_silent_at_once() {
 }
 
 #[test]
-fn a_cluster_that_goes_leaves_nothing_behind_and_can_come_back() {
+fn a_lost_connection_clears_the_model_until_it_reconnects() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     model.selected = 2;
@@ -85,7 +85,7 @@ fn a_cluster_that_goes_leaves_nothing_behind_and_can_come_back() {
 }
 
 #[test]
-fn our_own_cluster_is_not_gone_before_it_was_there() {
+fn a_cluster_that_is_still_launching_is_not_reported_as_lost() {
     let mut model = Model::new(String::from("dev"), Ownership::Ours);
     let error = ControlError::new(ControlErrorCode::NoCluster, "there is no cluster dev");
     model.apply(Message::Lost(Box::new(error)));
@@ -93,7 +93,7 @@ fn our_own_cluster_is_not_gone_before_it_was_there() {
 }
 
 #[test]
-fn the_news_are_bounded() {
+fn the_event_list_is_bounded() {
     let mut model = met(Ownership::Theirs);
     for _ in 0..EVENTS + 5 {
         let event = Box::new(ClusterEvent::Stopped);

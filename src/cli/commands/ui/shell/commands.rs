@@ -140,7 +140,7 @@ mod tests {
     use crate::cli::commands::net::partition;
 
     #[test]
-    fn an_isolated_node_leaves_the_others_together() {
+    fn isolating_a_node_keeps_the_other_nodes_connected() {
         let fault = isolation(NodeId(2), &[NodeId(1), NodeId(3)]);
         assert_eq!(fault, partition(&["2", "1,3"]).unwrap());
     }

@@ -54,7 +54,8 @@ pub struct OwnedCluster {
     pub ready: Option<Box<ClusterStatus>>,
 }
 
-/// Shows the dashboard until the user quits or the cluster ends.
+/// Shows the dashboard until the user quits or the cluster ends. Fails if the terminal or the signal handlers
+/// cannot be set up.
 pub async fn run(
     name: ClusterName,
     theme: Theme,

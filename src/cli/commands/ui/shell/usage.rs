@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_of_work_in_two_is_half_a_core() {
+    fn one_cpu_second_in_two_seconds_is_half_a_core() {
         let start = Instant::now();
         let later = start + Duration::from_secs(2);
         let half = percent((start, Duration::ZERO), (later, Duration::from_secs(1)));

@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranks_are_places_in_an_order() {
+    fn column_ranks_are_unique_and_consecutive() {
         let mut ranks: Vec<u8> = COLUMNS.iter().map(|column| column.rank).collect();
         ranks.sort_unstable();
         assert_eq!(ranks, (0..COLUMNS.len() as u8).collect::<Vec<_>>());

@@ -280,7 +280,7 @@ fn crowd() -> Model {
 }
 
 #[test]
-fn each_state_is_what_it_was() {
+fn each_dashboard_state_matches_its_snapshot() {
     let states = [
         ("starting", starting()),
         ("ready", ready().0),
@@ -300,7 +300,7 @@ fn each_state_is_what_it_was() {
 }
 
 #[test]
-fn the_question_says_what_becomes_of_the_data() {
+fn the_quit_prompt_says_whether_data_is_kept() {
     let mut model = leaving();
     assert!(picture(&model, SMALL).contains("its data stays"));
     let mut ephemeral = cluster();
@@ -310,7 +310,7 @@ fn the_question_says_what_becomes_of_the_data() {
 }
 
 #[test]
-fn no_size_breaks_it() {
+fn drawing_never_panics_at_any_terminal_size() {
     for model in [killed(), gone(), helped(), choosing(), leaving(), crowd()] {
         for width in [1, 2, 13, 37, 60, 61, 200] {
             for height in [1, 2, 3, 5, 8, 13, 24, 70] {
@@ -321,7 +321,7 @@ fn no_size_breaks_it() {
 }
 
 #[test]
-fn sixty_columns_still_say_who_is_how() {
+fn sixty_columns_still_show_node_states_and_roles() {
     let picture = picture(&killed(), (60, 24));
     for word in ["node-2", "○ exited", "★ leader", "kill 2", "degraded"] {
         assert!(picture.contains(word), "{word} is not in\n{picture}");
@@ -329,14 +329,14 @@ fn sixty_columns_still_say_who_is_how() {
 }
 
 #[test]
-fn a_log_cannot_drive_the_terminal() {
+fn control_characters_in_the_log_pane_are_escaped() {
     let picture = picture(&ready().0, LARGE);
     assert!(picture.contains("a\\u{1b}[2Jb"));
     assert!(!picture.contains('\u{1b}'));
 }
 
 #[test]
-fn an_outage_has_a_shape_of_its_own() {
+fn an_outage_is_drawn_with_its_own_symbol() {
     let picture = picture(&killed(), LARGE);
     let acks = picture
         .lines()
@@ -346,7 +346,7 @@ fn an_outage_has_a_shape_of_its_own() {
 }
 
 #[test]
-fn without_color_the_same_is_said() {
+fn the_text_is_the_same_without_color() {
     let mut terminal = Terminal::new(TestBackend::new(LARGE.0, LARGE.1)).unwrap();
     let model = killed();
     let plain = picture(&model, LARGE);

@@ -18,7 +18,7 @@ fn nodes() -> [MetadataSeen; 3] {
 }
 
 #[test]
-fn nodes_that_say_the_same_are_lawful() {
+fn nodes_with_equal_metadata_pass() {
     assert_eq!(result(nodes()), InvariantResult::Passed);
     let [one, two, mut three] = nodes();
     three.topics[0].partitions[0].isr.reverse();
@@ -40,7 +40,7 @@ fn a_node_may_report_no_leader_epochs_but_no_other_leader() {
 }
 
 #[test]
-fn a_partition_without_a_leader_or_a_full_isr_breaks_it_even_if_all_agree() {
+fn a_missing_leader_or_incomplete_isr_is_a_violation_even_if_all_nodes_agree() {
     let changes: [fn(&mut PartitionSeen); 4] = [
         |partition| partition.leader = None,
         |partition| partition.error = 56,
@@ -57,7 +57,7 @@ fn a_partition_without_a_leader_or_a_full_isr_breaks_it_even_if_all_agree() {
 }
 
 #[test]
-fn a_record_from_an_epoch_after_the_last_one_breaks_it() {
+fn a_record_from_an_epoch_after_the_last_one_is_a_violation() {
     let mut log = copy(1, &[0]);
     log.records.epochs.clear();
     log.records.push_epoch(0, 99);
@@ -73,7 +73,7 @@ fn a_record_from_an_epoch_after_the_last_one_breaks_it() {
 }
 
 #[test]
-fn a_node_that_was_not_asked_proves_nothing() {
+fn a_node_without_a_metadata_response_is_inconclusive() {
     assert_eq!(
         result(nodes().into_iter().take(2)),
         InvariantResult::Unknown
@@ -82,7 +82,7 @@ fn a_node_that_was_not_asked_proves_nothing() {
 }
 
 #[test]
-fn the_last_word_counts() {
+fn the_last_response_of_each_node_is_compared() {
     let early = MetadataSeen {
         at: Micros(5),
         ..metadata(3, 1, 1)
@@ -102,7 +102,7 @@ fn the_last_word_counts() {
 }
 
 #[test]
-fn a_topic_that_nobody_knows_any_more_breaks_it() {
+fn a_topic_missing_from_all_nodes_is_a_violation() {
     let empty = nodes().map(|seen| MetadataSeen {
         topics: Vec::new(),
         ..seen
@@ -123,14 +123,14 @@ fn a_topic_that_nobody_knows_any_more_breaks_it() {
 }
 
 #[test]
-fn a_broker_that_one_node_does_not_list_breaks_it() {
+fn a_broker_that_one_node_does_not_list_is_a_violation() {
     let mut seen = nodes();
     seen[1].brokers = NODES[..2].into();
     assert_eq!(result(seen), InvariantResult::Failed);
 }
 
 #[test]
-fn what_was_said_before_the_end_proves_nothing() {
+fn metadata_from_before_the_final_checks_is_inconclusive() {
     let differ = || {
         let reported = [metadata(1, 2, 4), metadata(2, 2, 4), metadata(3, 1, 3)];
         reported.map(Event::Metadata)
@@ -197,7 +197,7 @@ fn an_earlier_response_may_be_out_of_date_but_not_impossible() {
 }
 
 #[test]
-fn a_broker_that_only_one_node_lists_breaks_it() {
+fn a_broker_that_only_one_node_lists_is_a_violation() {
     let mut seen = nodes();
     seen[1].brokers.push(NodeId(9));
     assert_eq!(result(seen), InvariantResult::Failed);

@@ -89,7 +89,7 @@ async fn a_cut_is_one_way_on_both_connections_of_the_pair() {
 }
 
 #[tokio::test]
-async fn a_partition_parts_and_faults_add_up() {
+async fn a_partition_separates_nodes_and_faults_combine() {
     let cluster = Cluster::new(3).await;
     let (mut one, mut two) = cluster.connected(ONE, TWO).await;
     let (mut third, mut second) = cluster.connected(THREE, TWO).await;

@@ -187,7 +187,7 @@ async fn bytes_pass_intact_while_faults_come_and_go() {
 }
 
 #[tokio::test]
-async fn a_refused_dial_is_a_reset() {
+async fn a_refused_upstream_connection_resets_the_client() {
     let Stage {
         relay,
         control: _control,
@@ -199,7 +199,7 @@ async fn a_refused_dial_is_a_reset() {
 }
 
 #[tokio::test]
-async fn the_end_of_one_side_resets_the_other() {
+async fn closing_one_side_resets_the_other() {
     let stage = Stage::new().await;
     let (mut client, server) = stage.connected().await;
     drop(server);
@@ -219,7 +219,7 @@ async fn the_end_of_one_side_resets_the_other() {
 }
 
 #[tokio::test]
-async fn a_drop_holds_and_its_heal_resets() {
+async fn a_drop_blocks_bytes_and_healing_resets_the_connection() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     stage.control.set(Drop, Pass);
@@ -237,7 +237,7 @@ async fn a_drop_holds_and_its_heal_resets() {
 }
 
 #[tokio::test]
-async fn a_dial_through_a_drop_is_not_seen_and_its_heal_resets_it() {
+async fn a_connection_opened_during_a_drop_is_held_and_reset_on_heal() {
     let stage = Stage::new().await;
     for (forward, backward) in [(Drop, Pass), (Pass, Drop)] {
         stage.control.set(forward, backward);
@@ -252,7 +252,7 @@ async fn a_dial_through_a_drop_is_not_seen_and_its_heal_resets_it() {
 }
 
 #[tokio::test]
-async fn who_gives_up_dialing_through_a_drop_is_forgotten() {
+async fn a_connection_abandoned_during_a_drop_is_released() {
     let stage = Stage::new().await;
     stage.control.set(Pass, Drop);
     let mut client = stage.dial().await;
@@ -263,7 +263,7 @@ async fn who_gives_up_dialing_through_a_drop_is_forgotten() {
 }
 
 #[tokio::test]
-async fn a_death_behind_a_drop_is_felt_at_heal() {
+async fn a_close_during_a_drop_reaches_the_peer_only_on_heal() {
     let stage = Stage::new().await;
     let (mut client, server) = stage.connected().await;
     stage.control.set(Drop, Drop);
@@ -275,7 +275,7 @@ async fn a_death_behind_a_drop_is_felt_at_heal() {
 }
 
 #[tokio::test]
-async fn a_delay_delays_and_keeps_order() {
+async fn delayed_bytes_arrive_late_and_in_order() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     let delay = Duration::from_millis(40);
@@ -297,7 +297,7 @@ async fn a_delay_delays_and_keeps_order() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_delay_delivers_at_once() {
+async fn ending_a_delay_delivers_queued_bytes_at_once() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     stage.control.set(Delay(Duration::from_mins(10)), Pass);
@@ -309,7 +309,7 @@ async fn the_end_of_a_delay_delivers_at_once() {
 }
 
 #[tokio::test]
-async fn a_reset_resets_what_stands_and_what_comes() {
+async fn a_reset_fault_resets_existing_and_new_connections() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     stage.control.set(Reset, Pass);
@@ -324,7 +324,7 @@ async fn a_reset_resets_what_stands_and_what_comes() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_relay_resets_its_connections() {
+async fn stopping_a_relay_resets_its_connections() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     drop(stage);

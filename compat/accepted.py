@@ -94,7 +94,11 @@ def expected_failure(client, version, case):
 
 
 def status_of(error, expected):
-    """`error` is the text of a case's exceptions, or None if it passed. No entry excuses lost records."""
+    """`error` is the text of a case's exceptions, or None if it passed.
+
+    No entry excuses records that are missing after their producer has succeeded. If the producer fails, the case
+    ends there, and says nothing about the brokers.
+    """
     if expected is None:
         return Status.PASSED if error is None else Status.FAILED
     if error is None:

@@ -16,18 +16,18 @@ type Requests struct {
 }
 
 // Kill sends SIGKILL to nodes, such as "2" or "leader:orders/0".
-func (c *Cluster) Kill(selector string) error {
-	return c.run(nil, "kill", selector)
+func (c *Cluster) Kill(selector string) ([]FaultID, error) {
+	return c.signal("kill", selector)
 }
 
 // Stop stops nodes gracefully.
-func (c *Cluster) Stop(selector string) error {
-	return c.run(nil, "stop", selector)
+func (c *Cluster) Stop(selector string) ([]FaultID, error) {
+	return c.signal("stop", selector)
 }
 
 // Pause sends SIGSTOP to nodes.
-func (c *Cluster) Pause(selector string) error {
-	return c.run(nil, "pause", selector)
+func (c *Cluster) Pause(selector string) ([]FaultID, error) {
+	return c.signal("pause", selector)
 }
 
 // Partition separates groups of nodes, such as "1" and "2,3".
@@ -83,6 +83,14 @@ func (c *Cluster) HealFault(fault FaultID) error {
 // Heal ends all faults, and starts the nodes that are down.
 func (c *Cluster) Heal() error {
 	return c.run(nil, "heal")
+}
+
+func (c *Cluster) signal(action, selector string) ([]FaultID, error) {
+	var result struct {
+		Faults []FaultID `json:"fault_ids"`
+	}
+	err := c.run(&result, action, selector)
+	return result.Faults, err
 }
 
 func (c *Cluster) inject(words ...string) (FaultID, error) {

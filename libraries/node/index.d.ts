@@ -7,11 +7,11 @@ export interface Cluster {
   /** Addresses, separated by commas. */
   readonly bootstrapServers: string;
   /** Sends SIGKILL to nodes, such as "2" or "leader:orders/0". */
-  kill(selector: string): Promise<void>;
+  kill(selector: string): Promise<FaultId[]>;
   /** Stops nodes gracefully. */
-  stop(selector: string): Promise<void>;
+  stop(selector: string): Promise<FaultId[]>;
   /** Sends SIGSTOP to nodes. */
-  pause(selector: string): Promise<void>;
+  pause(selector: string): Promise<FaultId[]>;
   /** Separates groups of nodes, such as "1" and "2,3". */
   partition(...groups: string[]): Promise<FaultId>;
   /** Drops all traffic in one direction. An end is a node, "client", or "client:NAME". */

@@ -45,15 +45,15 @@ class Cluster {
   }
 
   async kill(selector) {
-    await this.command("kill", selector);
+    return (await this.command("kill", selector)).fault_ids;
   }
 
   async stop(selector) {
-    await this.command("stop", selector);
+    return (await this.command("stop", selector)).fault_ids;
   }
 
   async pause(selector) {
-    await this.command("pause", selector);
+    return (await this.command("pause", selector)).fault_ids;
   }
 
   async partition(...groups) {

@@ -50,6 +50,7 @@ test("an open cluster does not keep the process alive", () => {
 test("each fault has a method", async (t) => {
   const cluster = await start();
   t.after(() => cluster.close());
+  await cluster.heal(...(await cluster.pause("1")));
   await cluster.fillDisk("1");
   await cluster.stop("3");
   await cluster.damageDisk("3");

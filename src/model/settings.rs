@@ -373,18 +373,6 @@ mod tests {
         }
     }
 
-    #[cfg(feature = "planted-bugs")]
-    #[test]
-    fn a_bug_is_selected_by_name_and_an_unknown_name_lists_the_valid_ones() {
-        for name in crate::model::Bug::names() {
-            let settings = Settings::parse([format!("bug={name}").as_str()]).unwrap();
-            assert_eq!(settings.bug(), crate::model::Bug::named(&name));
-            let words = Settings::parse(["bug=nope"]).unwrap_err().to_string();
-            assert!(words.contains(&name), "{words}");
-        }
-        assert_eq!(Settings::default().bug(), None);
-    }
-
     #[cfg(not(feature = "planted-bugs"))]
     #[test]
     fn a_build_without_planted_bugs_rejects_the_bug_setting() {

@@ -255,7 +255,7 @@ fn a_port_that_stays_open_fails_a_kill_and_the_next_start() {
 }
 
 #[tokio::test]
-async fn a_broker_behind_a_script_gets_its_time_to_stop() {
+async fn a_broker_started_by_a_wrapper_script_gets_its_grace_period() {
     let user = User::new();
     let broker = user.file(
         "broker",

@@ -110,3 +110,14 @@ fn a_full_disk_ends_with_its_supervisor() {
         user.ok(&words(command));
     }
 }
+
+#[test]
+fn healing_a_full_disk_restores_the_quota_of_the_user() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    let quota = user.cluster().join("node-1/data/quota");
+    std::fs::write(&quota, "9000000000").unwrap();
+    user.ok(&words("disk fill 1"));
+    user.ok(&["heal"]);
+    assert_eq!(std::fs::read_to_string(quota).unwrap(), "9000000000");
+}

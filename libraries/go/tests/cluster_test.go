@@ -23,7 +23,7 @@ func TestAProducerSurvivesALeaderKill(t *testing.T) {
 	check(t, err)
 	defer producer.Close()
 	produce(t, producer, "1")
-	check(t, cluster.Kill("leader:orders/0"))
+	signal(t, cluster.Kill, "leader:orders/0")
 	wantState(t, cluster, "degraded")
 	produce(t, producer, "2")
 	check(t, cluster.Heal())
@@ -47,7 +47,7 @@ func TestNoTrafficDoesNotPassAndCloseEndsTheCluster(t *testing.T) {
 
 func TestErrorsHaveAMessageAndHints(t *testing.T) {
 	var failure *chronik.Error
-	err := start(t, chronik.Options{}).Kill("9")
+	_, err := start(t, chronik.Options{}).Kill("9")
 	if !errors.As(err, &failure) || !strings.Contains(failure.Message, "node-9") || len(failure.Hints) == 0 {
 		t.Fatal(err)
 	}
@@ -92,6 +92,13 @@ func wantVerdict(t *testing.T, cluster *chronik.Cluster, checks chronik.Checks, 
 	return verdict
 }
 
+func signal(t *testing.T, send func(string) ([]chronik.FaultID, error), node string) chronik.FaultID {
+	t.Helper()
+	faults, err := send(node)
+	check(t, err)
+	return faults[0]
+}
+
 func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -105,11 +112,12 @@ func TestEachFaultHasAMethod(t *testing.T) {
 		check(t, err)
 		return fault
 	}
+	check(t, cluster.HealFault(signal(t, cluster.Pause, "1")))
 	must(cluster.FillDisk("1"))
-	check(t, cluster.Stop("3"))
+	signal(t, cluster.Stop, "3")
 	check(t, cluster.DamageDisk("3"))
 	check(t, cluster.LoseDisk("3"))
-	check(t, cluster.Pause("2"))
+	signal(t, cluster.Pause, "2")
 	must(cluster.Partition("1", "2,3"))
 	must(cluster.Slow("client", "1", 5*time.Millisecond))
 	must(cluster.ResetConnections("1", "3"))

@@ -45,15 +45,15 @@ class Cluster:
 
     def kill(self, selector):
         """Sends SIGKILL to nodes, such as "2" or "leader:orders/0"."""
-        self.command("kill", selector)
+        return self.command("kill", selector)["fault_ids"]
 
     def stop(self, selector):
         """Stops nodes gracefully."""
-        self.command("stop", selector)
+        return self.command("stop", selector)["fault_ids"]
 
     def pause(self, selector):
         """Sends SIGSTOP to nodes."""
-        self.command("pause", selector)
+        return self.command("pause", selector)["fault_ids"]
 
     def partition(self, *groups):
         """Separates groups of nodes, such as "1" and "2,3"."""

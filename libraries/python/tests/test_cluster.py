@@ -86,6 +86,7 @@ input()
 
 
 def test_each_fault_has_a_method(chronik):
+    chronik.heal(*chronik.pause("1"))
     chronik.fill_disk("1")
     chronik.stop("3")
     chronik.damage_disk("3")

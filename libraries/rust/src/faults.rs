@@ -19,18 +19,18 @@ pub struct Requests<'a> {
 /// Each method fails if its arguments name no node or fault, or if the fault has no effect.
 impl Cluster {
     /// Sends SIGKILL to nodes, such as `"2"` or `"leader:orders/0"`.
-    pub fn kill(&self, selector: &str) -> Result<(), Error> {
-        self.command(&["kill", selector]).map(drop)
+    pub fn kill(&self, selector: &str) -> Result<Vec<FaultId>, Error> {
+        self.signal("kill", selector)
     }
 
     /// Stops nodes gracefully.
-    pub fn stop(&self, selector: &str) -> Result<(), Error> {
-        self.command(&["stop", selector]).map(drop)
+    pub fn stop(&self, selector: &str) -> Result<Vec<FaultId>, Error> {
+        self.signal("stop", selector)
     }
 
     /// Sends SIGSTOP to nodes.
-    pub fn pause(&self, selector: &str) -> Result<(), Error> {
-        self.command(&["pause", selector]).map(drop)
+    pub fn pause(&self, selector: &str) -> Result<Vec<FaultId>, Error> {
+        self.signal("pause", selector)
     }
 
     /// Separates groups of nodes, such as "1" and "2,3".
@@ -91,6 +91,12 @@ impl Cluster {
     /// Ends all faults, and starts the nodes that are down.
     pub fn heal(&self) -> Result<(), Error> {
         self.command(&["heal"]).map(drop)
+    }
+
+    fn signal(&self, action: &str, selector: &str) -> Result<Vec<FaultId>, Error> {
+        let result = self.command(&[action, selector])?;
+        let ids = result["fault_ids"].as_array().into_iter().flatten();
+        Ok(ids.filter_map(|id| id.as_u64().map(FaultId)).collect())
     }
 
     fn inject(&self, words: &[&str]) -> Result<FaultId, Error> {

@@ -51,6 +51,7 @@ fn errors_have_a_message_and_hints() -> Result<(), Error> {
 #[test]
 fn each_fault_has_a_method() -> Result<(), Error> {
     let cluster = Cluster::start(Options::default())?;
+    cluster.heal_fault(cluster.pause("1")?[0])?;
     cluster.fill_disk("1")?;
     cluster.stop("3")?;
     cluster.damage_disk("3")?;

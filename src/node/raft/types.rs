@@ -105,6 +105,7 @@ pub fn vote(saved: SavedVote) -> Vote {
     vote
 }
 
+/// Converts openraft's vote to the form that storage keeps.
 pub fn saved_vote(vote: &Vote) -> SavedVote {
     SavedVote {
         term: vote.leader_id.term,

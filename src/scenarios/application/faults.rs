@@ -113,10 +113,10 @@ impl FaultDriver<'_> {
     async fn leader_in_use(&self, records: u64) -> Result<Option<Selector>, ControlError> {
         while self.hold(POLL_EVERY).await {
             let activity = self.handle.activity().await?;
-            if let Some(it) = activity.partition.filter(|_| activity.records > records) {
+            if let Some(used) = activity.partition.filter(|_| activity.records > records) {
                 let leader = Selector::PartitionLeader {
-                    topic: it.topic.to_string(),
-                    partition: it.index as u32,
+                    topic: used.topic.to_string(),
+                    partition: used.index as u32,
                 };
                 return Ok(Some(leader));
             }
@@ -173,18 +173,15 @@ impl FaultDriver<'_> {
             ApplicationFault::LostResponses => {
                 let fault = Fault::Client(ClientFault::lose_produce_responses(None, 1));
                 let id = self.handle.inject(fault, Some(BROKEN)).await?.id;
-                while self
-                    .handle
-                    .nodes()
-                    .await?
-                    .faults
-                    .iter()
-                    .any(|active| active.id == id)
-                    && self.hold(10 * POLL_EVERY).await
-                {}
+                while self.hold(10 * POLL_EVERY).await {
+                    let faults = self.handle.nodes().await?.faults;
+                    if faults.iter().all(|active| active.id != id) {
+                        break;
+                    }
+                }
             }
             ApplicationFault::Chaos | ApplicationFault::AppKill => {
-                unreachable!("`run` handles these")
+                unreachable!("`repeat` handles these")
             }
         }
         Ok(())

@@ -12,7 +12,7 @@ use crate::supervisor::{ClientFault, Fault};
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Client],
-    needs: &[Need::NewCluster, Need::AcksAll],
+    needs: &[Need::AcksAll],
     evidence: |_, _| MinimumEvidence::faults(ROUNDS),
     ..Scenario::new(
         "lost-responses",

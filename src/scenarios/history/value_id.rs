@@ -21,6 +21,7 @@ impl ValueId {
     /// bits hold the lane's number.
     const SEQUENCE_BITS: u32 = 40;
 
+    /// The id of the value at position `sequence` in a lane: the values that one producer sends to one partition.
     /// Panics unless `lane` is below 2^24 and `sequence` below 2^40.
     pub fn of(lane: u32, sequence: u64) -> Self {
         assert!(

@@ -13,6 +13,7 @@ use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven
 use super::workload::RunContext;
 use crate::model::NodeId;
 use crate::scenarios::history::Event;
+use crate::supervisor::api::ActiveFault;
 use crate::supervisor::{
     ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId, HealScope, LinkFault,
     NodeAction, ProcessFault, Selector,
@@ -44,6 +45,8 @@ pub struct Nemesis {
 #[derive(Debug, Clone)]
 struct BegunFault {
     began: FaultBegan,
+    /// The argument of [`Nemesis::inject`].
+    fault: Option<Fault>,
     /// Known once the supervisor has responded.
     id: Option<FaultId>,
 }
@@ -97,6 +100,9 @@ impl Nemesis {
                 self.begin(FaultKind::Client, &[], Vec::new())
             }
         };
+        self.active
+            .entry(number)
+            .and_modify(|active| active.fault = Some(fault.clone()));
         let injected = self.handle()?.inject(fault.clone(), self.lasting).await?;
         self.active
             .entry(number)
@@ -224,7 +230,7 @@ impl Nemesis {
         );
         let used = until("the fault has hit its requests", within, async || {
             let activity = handle.activity().await?;
-            let used = activity.used_fault.filter(|used| Some(*used) == id);
+            let used = id.filter(|id| activity.used_faults.contains(id));
             used.ok_or_else(|| unmet!("the relays still wait for requests"))
         });
         used.await?;
@@ -274,7 +280,10 @@ impl Nemesis {
         failures
     }
 
-    async fn revert(&self, BegunFault { began, id }: &BegunFault) -> Result<(), ScenarioError> {
+    async fn revert(
+        &self,
+        BegunFault { began, fault, id }: &BegunFault,
+    ) -> Result<(), ScenarioError> {
         let handle = match &self.injector {
             Injector::Commands(remote) => return remote.undo(began.kind, &began.nodes).await,
             Injector::Supervisor(handle) => handle,
@@ -287,11 +296,14 @@ impl Nemesis {
             FaultKind::Pause => {
                 handle.act(NodeAction::Resume, nodes, None).await?;
             }
-            // The id is unknown only if the run was interrupted during the injection.
             FaultKind::Cut | FaultKind::Slow | FaultKind::Client | FaultKind::DiskFull => {
-                handle
-                    .heal(id.map_or(HealScope::Network, HealScope::One))
-                    .await?;
+                // The fault may have expired or never begun. After an interrupted injection its id is unknown.
+                let is_own = |active: &&ActiveFault| {
+                    Some(&active.fault) == fault.as_ref() && id.is_none_or(|id| id == active.id)
+                };
+                if let Some(own) = handle.nodes().await?.faults.iter().rfind(is_own) {
+                    handle.heal(HealScope::One(own.id)).await?;
+                }
             }
             // There is nothing to revert, because the node repairs its files itself.
             FaultKind::DiskLoss | FaultKind::DiskDamage => {}
@@ -331,7 +343,14 @@ impl Nemesis {
             edges,
         };
         recorder.record(Event::FaultBegan(began.clone()));
-        self.active.insert(fault, BegunFault { began, id: None });
+        self.active.insert(
+            fault,
+            BegunFault {
+                began,
+                fault: None,
+                id: None,
+            },
+        );
         fault
     }
 

@@ -102,6 +102,10 @@ impl Scenario {
         let unavailable = |kind: &FaultKind| match (&plan.target, kind) {
             (Target::Foreign(_, Some(commands)), _) => commands.lacks(*kind),
             (_, FaultKind::Cut | FaultKind::Slow) => plan.engine.why_no_relays(),
+            (_, FaultKind::Client) => Need::NewCluster.obstacle(plan),
+            (_, FaultKind::DiskFull | FaultKind::DiskLoss | FaultKind::DiskDamage) => {
+                Need::Engine(Capability::Storage).obstacle(plan)
+            }
             _ => None,
         };
         let unmet = self.needs.iter().find_map(|need| need.obstacle(plan));

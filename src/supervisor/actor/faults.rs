@@ -162,6 +162,14 @@ impl Supervisor {
         Ok(())
     }
 
+    /// Lets a pause that was just confirmed last long enough for its injector to see it.
+    pub fn keep_pause_visible(&mut self, node: NodeId) {
+        let pause = Fault::Process(node, ProcessFault::Pause);
+        if let Some(active) = self.faults.iter_mut().find(|active| active.fault == pause) {
+            active.ends_at = active.ends_at.map(|end| end.max(Instant::now() + RETRY));
+        }
+    }
+
     pub fn remove_process_fault(&mut self, node: NodeId) {
         self.remove_faults(|active| matches!(active.fault, Fault::Process(hit, _) if hit == node));
     }
@@ -199,10 +207,12 @@ impl Supervisor {
             relays.set_faults(&links.collect::<Vec<_>>());
         }
         // Processes have events of their own.
-        if !matches!(changed, Fault::Process(..)) && !changed.is_instant() {
+        let is_listed = |fault: &Fault| !matches!(fault, Fault::Process(..)) && !fault.is_instant();
+        if is_listed(changed) {
             let faults = self
                 .faults
                 .iter()
+                .filter(|active| is_listed(&active.fault))
                 .map(|active| active.text.clone())
                 .collect();
             self.emit(ClusterEvent::FaultsChanged { faults });

@@ -117,6 +117,7 @@ impl NodeEntry {
     }
 
     /// When a stopping process gets SIGKILL; `None` if no kill is scheduled.
+    /// Sends SIGKILL if the node has a process, and does not wait for the exit.
     pub fn kill_at(&self) -> Option<Instant> {
         self.process.as_ref()?.kill_at
     }

@@ -197,6 +197,7 @@ impl Supervisor {
             NodeEvent::Paused => {
                 if node.state().can_answer() {
                     node.set_paused(true);
+                    self.keep_pause_visible(id);
                     self.emit(ClusterEvent::NodePaused { node: id });
                 }
             }

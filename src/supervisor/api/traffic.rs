@@ -137,8 +137,8 @@ pub struct Activity {
     pub records: u64,
     /// The partition of the latest of them.
     pub partition: Option<Partition>,
-    /// The last client fault that has hit as many requests as its count allows.
-    pub used_fault: Option<FaultId>,
+    /// The client faults that have hit as many requests as their counts allow.
+    pub used_faults: Vec<FaultId>,
 }
 
 /// A hash of key and value. A client may change timestamp and headers when it sends a record again.

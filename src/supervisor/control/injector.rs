@@ -62,8 +62,8 @@ pub async fn inject(
     join_all(proofs).await.into_iter().collect()
 }
 
-/// Ends faults, and returns them when their nodes are ready. Fails if no active fault has the id, or a node
-/// does not start.
+/// Ends faults, and returns them when their nodes are ready, or have a process if a link fault stays. Fails if
+/// no active fault has the id, a quota cannot be removed, or a node does not start.
 pub async fn heal(
     context: &mut ControlContext,
     scope: HealScope,
@@ -84,18 +84,18 @@ pub async fn heal(
         );
         return Err(error.with_problem(&cluster, Problem::OtherFaults));
     }
-    let mut affected: Vec<NodeId> = Vec::new();
+    let (mut affected, mut ended) = (Vec::new(), Ok(()));
     for active in &faults {
         match active.fault {
             Fault::Process(node, _) => affected.push(node),
-            _ => context.command(Command::End(active.id)).await?,
+            _ => ended = ended.and(context.command(Command::End(active.id)).await),
         }
     }
     if scope == HealScope::All {
         affected = nodes.iter().map(|node| node.id).collect();
     }
     // The links work by now, so these nodes reach their peers.
-    revive(context, affected).await?;
+    ended.and(revive(context, affected).await)?;
     for active in &faults {
         if let Fault::Disk(node, _) = active.fault {
             // The node may be down, or its real disk may be full.
@@ -110,6 +110,9 @@ pub async fn heal(
 
 async fn revive(context: &mut ControlContext, nodes: Vec<NodeId>) -> Result<(), ControlError> {
     let within = context.engine.stop_grace() + REAP_TIMEOUT;
+    // A pause can end only after it was confirmed.
+    let confirmed = context.status.wait_for(|status| !status.faults.iter().any(|active| matches!(active.fault, Fault::Process(node, ProcessFault::Pause) if status.nodes[node.position()].state.can_answer())));
+    drop(timeout(PAUSE_TIMEOUT, confirmed).await);
     context
         .command(Command::Act(NodeAction::Resume, nodes.clone()))
         .await?;

@@ -178,7 +178,7 @@ impl ClusterHandle {
         fault: Fault,
         lasting: Option<Duration>,
     ) -> Result<InjectedFault, ControlError> {
-        let message = format!("cannot {fault}: it is not running");
+        let message = format!("cannot {fault}: it is down or already paused");
         let injected: Option<InjectedFault> = self
             .request(&Request::Inject { fault, lasting }, ACTION_TIMEOUT)
             .await?;

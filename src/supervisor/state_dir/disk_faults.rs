@@ -21,6 +21,8 @@ const LEDGER: &str = "ledger";
 const POWER_CUT: &str = "power-cut";
 /// A file with this name holds the maximum size of a running node's data directory, in bytes.
 const QUOTA: &str = "quota";
+/// A copy of the user's quota while the disk is full.
+const SAVED_QUOTA: &str = "quota.saved";
 /// The quota of a full disk, in bytes: below the space that a node needs, and no number that a user would choose.
 const FULL_QUOTA: u64 = (1 << 20) - 1;
 
@@ -31,7 +33,12 @@ impl ClusterDir {
     pub fn break_disk(&self, node: NodeId, fault: DiskFault) -> io::Result<Option<String>> {
         let dir = self.node_data(node);
         match fault {
-            DiskFault::Full => write(&dir.join(QUOTA), &FULL_QUOTA.to_string())?,
+            DiskFault::Full => {
+                if let Ok(own) = fs::read_to_string(dir.join(QUOTA)) {
+                    write(&dir.join(SAVED_QUOTA), &own)?;
+                }
+                write(&dir.join(QUOTA), &FULL_QUOTA.to_string())?;
+            }
             DiskFault::PowerLoss { seed } => write(&dir.join(POWER_CUT), &seed.to_string())?,
             DiskFault::Damage { class, seed } => return damage(&dir, class, seed).map(Some),
             DiskFault::Loss => {
@@ -42,13 +49,17 @@ impl ClusterDir {
         Ok(None)
     }
 
-    /// Ends [`DiskFault::Full`]. A quota of another size is the user's own, and stays. Fails if the file
+    /// Ends [`DiskFault::Full`]. A quota that the user has set stays or returns. Fails if the file
     /// cannot be removed.
     pub fn free_disk(&self, node: NodeId) -> io::Result<()> {
         let quota = self.node_data(node).join(QUOTA);
-        match fs::read_to_string(&quota) {
-            Ok(text) if text == FULL_QUOTA.to_string() => fs::remove_file(quota),
-            _ => Ok(()),
+        let saved = quota.with_file_name(SAVED_QUOTA);
+        let is_full = fs::read_to_string(&quota).is_ok_and(|text| text == FULL_QUOTA.to_string());
+        match (is_full, saved.exists()) {
+            (true, true) => fs::rename(saved, quota),
+            (true, false) => fs::remove_file(quota),
+            (false, true) => fs::remove_file(saved),
+            (false, false) => Ok(()),
         }
     }
 

@@ -324,7 +324,7 @@ async fn a_connection_without_a_timely_valid_first_request_is_closed() {
 }
 
 #[tokio::test]
-async fn a_frame_that_never_ends_and_an_idle_client_are_closed() {
+async fn a_connection_is_closed_when_it_is_idle_or_its_frame_stays_incomplete() {
     let bench = bench(Limits {
         frame_deadline: Duration::from_millis(20),
         idle: Duration::from_millis(60),

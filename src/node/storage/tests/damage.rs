@@ -431,15 +431,11 @@ fn harm(path: &Path, harm: &Harm, place: f64) {
 }
 
 fn every_file(root: &Path) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(root).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files.extend(every_file(&path));
-        } else {
-            files.push(path);
-        }
+    if !root.is_dir() {
+        return vec![root.to_owned()];
     }
+    let paths = fs::read_dir(root).unwrap().map(|file| file.unwrap().path());
+    let mut files: Vec<_> = paths.flat_map(|path| every_file(&path)).collect();
     files.sort();
     files
 }

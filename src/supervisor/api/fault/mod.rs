@@ -93,9 +93,15 @@ impl Fault {
     /// Whether the fault happens once, so that there is nothing to heal.
     pub fn is_instant(&self) -> bool {
         match self {
-            Self::Disk(_, fault) => *fault != DiskFault::Full,
-            Self::ApplicationKill => true,
-            Self::Process(..) | Self::Link(_) | Self::Client(_) => false,
+            Self::Disk(
+                _,
+                DiskFault::Loss | DiskFault::Damage { .. } | DiskFault::PowerLoss { .. },
+            )
+            | Self::ApplicationKill => true,
+            Self::Disk(_, DiskFault::Full)
+            | Self::Process(..)
+            | Self::Link(_)
+            | Self::Client(_) => false,
         }
     }
 

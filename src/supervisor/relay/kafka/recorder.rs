@@ -144,7 +144,7 @@ impl TrafficRecorder {
     }
 
     pub fn note_used_fault(&mut self, id: FaultId) {
-        self.activity.used_fault = Some(id);
+        self.activity.used_faults.push(id);
     }
 
     /// Removes a fault that has had no effect.

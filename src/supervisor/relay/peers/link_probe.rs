@@ -134,6 +134,7 @@ async fn greet(mut stream: TcpStream, greeting: &[u8]) -> io::Result<()> {
         _ => Ok(()),
     }
 }
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn few_records_before_an_outage_do_not_hide_it() {
+    fn the_chart_shows_an_outage_that_follows_a_low_ack_rate() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         for high in [high + 1, high + 2, high + 2, high + 2, high + 2] {

@@ -127,7 +127,7 @@ async fn offsets_are_deleted() {
 }
 
 #[tokio::test]
-async fn offsets_that_members_use_are_kept() {
+async fn offset_delete_keeps_the_offsets_of_subscribed_topics() {
     let stage = stage().await;
     stage.settle_member().await;
     let response = offsets::delete(shard(&stage), &image(), offset_delete(&["t", "u"])).await;

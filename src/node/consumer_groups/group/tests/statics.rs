@@ -17,7 +17,7 @@ fn pair() -> Bench {
 }
 
 #[test]
-fn a_static_member_needs_no_id_to_join() {
+fn a_static_member_joins_without_first_getting_a_member_id() {
     let mut bench = Bench::new();
     assert_eq!(
         bench

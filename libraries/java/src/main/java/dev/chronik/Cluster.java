@@ -43,18 +43,18 @@ public final class Cluster implements AutoCloseable {
     }
 
     /** Sends SIGKILL to nodes, such as "2" or "leader:orders/0". */
-    public void kill(String selector) {
-        command("kill", selector);
+    public List<Long> kill(String selector) {
+        return signal("kill", selector);
     }
 
     /** Stops nodes gracefully. */
-    public void stop(String selector) {
-        command("stop", selector);
+    public List<Long> stop(String selector) {
+        return signal("stop", selector);
     }
 
     /** Sends SIGSTOP to nodes. */
-    public void pause(String selector) {
-        command("pause", selector);
+    public List<Long> pause(String selector) {
+        return signal("pause", selector);
     }
 
     /** Separates groups of nodes, such as "1" and "2,3". */
@@ -129,6 +129,12 @@ public final class Cluster implements AutoCloseable {
         closeStdin(supervisor);
         supervisor.onExit().completeOnTimeout(supervisor, STOP_SECONDS, TimeUnit.SECONDS).join();
         supervisor.destroyForcibly();
+    }
+
+    private List<Long> signal(String action, String selector) {
+        var faults = new ArrayList<Long>();
+        command(action, selector).path("fault_ids").forEach(id -> faults.add(id.asLong()));
+        return faults;
     }
 
     private long inject(List<String> words, String... flags) {

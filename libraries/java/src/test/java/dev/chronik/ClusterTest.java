@@ -49,6 +49,7 @@ class ClusterTest {
     @Test
     @ExtendWith(ChronikExtension.class)
     void eachFaultHasAMethod(Cluster cluster) {
+        cluster.heal(cluster.pause("1").get(0));
         cluster.fillDisk("1");
         cluster.stop("3");
         cluster.damageDisk("3");

@@ -94,6 +94,7 @@ impl TransactionalProducer {
         self.versioned(request, 5)
     }
 
+    /// Builds the request that commits or aborts the transaction, without sending it.
     pub fn end(&self, result: TransactionResult) -> InVersion<EndTxnRequest> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id.clone())

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_bug_has_one_name() {
+    fn every_bug_name_round_trips() {
         for bug in Bug::value_variants() {
             assert_eq!(Bug::named(&bug.name()), Some(*bug));
         }

@@ -24,6 +24,7 @@ pub fn name_partition(id: GroupId, topic: &str) {
     partition_names().insert(id.to_string(), format!("{topic}/{}", id.partition));
 }
 
+/// Removes the name that log lines show for this partition.
 pub fn forget_partition(id: GroupId) {
     partition_names().remove(&id.to_string());
 }
@@ -79,7 +80,7 @@ mod tests {
     use crate::model::TopicId;
 
     #[test]
-    fn a_stopped_raft_core_is_no_error_and_a_failed_one_is() {
+    fn the_log_filter_hides_raft_shutdown_errors_but_not_raft_core_failures() {
         let log = tracing_subscriber::fmt().with_env_filter(log_filter());
         tracing::subscriber::with_default(log.finish(), || {
             assert!(!enabled!(target: "openraft::raft::raft_inner", Level::ERROR));

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_others_can_write_is_refused() {
+    fn a_lock_directory_writable_by_other_users_is_rejected() {
         let place = tempfile::tempdir().unwrap();
         let open = place.path().join("open");
         std::fs::create_dir(&open).unwrap();

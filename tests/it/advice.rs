@@ -92,7 +92,7 @@ fn a_port_conflict_of_a_stored_cluster_gets_a_hint() {
 }
 
 #[test]
-fn a_dry_run_looks_at_the_ports_and_starts_nothing() {
+fn a_dry_run_checks_the_ports_and_starts_no_cluster() {
     let user = User::new();
     let base = base();
     let port = base.parse().unwrap();
@@ -272,7 +272,7 @@ fn a_mistyped_topic_gets_a_suggestion() {
 }
 
 #[test]
-fn the_log_of_a_cluster_that_is_gone_is_found_and_removed() {
+fn doctor_finds_an_orphaned_supervisor_log_and_its_hint_removes_it() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let logs = user.path("data/chronik-dev/supervisors");

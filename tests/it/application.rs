@@ -26,7 +26,7 @@ fn run(user: &User, options: &str, script: &str) -> (i32, Value) {
 }
 
 #[test]
-fn the_exit_code_is_that_of_the_command_or_else_of_the_verdict() {
+fn run_exits_with_the_code_of_a_failed_command_or_else_of_the_verdict() {
     let user = User::new();
     let code = |script: &str| run(&user, "--expect a.id->b.of", script).0;
     let input = r#"$0 topic create a; echo '{"id":1}' | $0 produce a"#;
@@ -44,7 +44,7 @@ fn the_exit_code_is_that_of_the_command_or_else_of_the_verdict() {
 }
 
 #[test]
-fn faults_follow_each_other_and_the_last_one_kills_the_whole_command() {
+fn faults_run_in_sequence_and_app_kill_also_kills_child_processes() {
     let user = User::new();
     let script = "test -e child && exit; sleep 120 & echo $! > child; $0 topic create a
         for n in $(seq 2400); do echo $n; sleep 0.05; done | $0 produce a";
@@ -78,7 +78,7 @@ fn faults_follow_each_other_and_the_last_one_kills_the_whole_command() {
 }
 
 #[test]
-fn an_election_waits_for_its_delay() {
+fn the_election_delay_setting_postpones_failover() {
     let user = User::new();
     user.up(&["--set", "election.delay.ms=1500"]);
     user.ok(&["topic", "create", "a"]);
@@ -90,7 +90,7 @@ fn an_election_waits_for_its_delay() {
 }
 
 #[test]
-fn a_cluster_ends_with_its_stdin() {
+fn until_stdin_closes_stops_the_cluster_on_eof() {
     let user = User::new();
     let mut command = user.command(&["up", "--ephemeral", "--until-stdin-closes", "--json", "-q"]);
     let mut up = command

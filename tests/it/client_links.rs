@@ -92,7 +92,7 @@ async fn injected_errors_keep_request_order_and_spare_other_topics() {
 }
 
 #[tokio::test]
-async fn other_requests_fail_and_then_succeed() {
+async fn clients_recover_from_errors_injected_into_metadata_and_coordinator_requests() {
     let (user, relay) = cluster();
     let admin = Admin::connect(relay, WITHIN).await.unwrap();
     for api in [
@@ -211,7 +211,7 @@ async fn a_node_advertises_its_relay_which_listens_only_while_it_runs() {
 }
 
 #[tokio::test]
-async fn garbage_ends_its_connection_and_tls_makes_the_verdict_unknown() {
+async fn a_relay_closes_non_kafka_connections_and_tls_makes_the_verdict_inconclusive() {
     let (user, relay) = cluster();
     for bytes in [
         &b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03\0"[..],
@@ -232,7 +232,7 @@ async fn garbage_ends_its_connection_and_tls_makes_the_verdict_unknown() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn each_listener_names_its_own_address() {
+async fn each_listener_advertises_its_own_address() {
     let user = User::new();
     let status = user.up(&["--listen-containers=127.0.0.2"]);
     let port = &status["nodes"][0]["ports"]["kafka"];

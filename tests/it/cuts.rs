@@ -152,7 +152,7 @@ async fn commit(cluster: &Cluster, asked: &[NodeId], offset: i64) -> NodeId {
 }
 
 #[tokio::test]
-async fn a_coordinator_without_a_majority_answers_no_committed_offsets() {
+async fn a_coordinator_without_a_majority_rejects_offset_fetch() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let old = commit(&cluster, &NODES, 100).await;
@@ -180,7 +180,7 @@ async fn goes_on(cluster: &Cluster, words: &str) {
 }
 
 #[tokio::test]
-async fn an_isolated_node_sends_clients_to_the_others() {
+async fn clients_of_an_isolated_node_fail_over_to_the_majority() {
     let no_delay = "group.initial.rebalance.delay.ms=0";
     let cluster = Cluster::up_with(Data::Ephemeral, &[no_delay]).await;
     let mut orders = Loaded::create(&cluster, "orders", PARTITIONS).await;
@@ -271,7 +271,7 @@ async fn a_partition_without_a_leader_is_reported() {
 }
 
 #[tokio::test]
-async fn the_only_replica_accepts_no_record_while_its_topic_could_be_deleted_without_it() {
+async fn an_isolated_sole_replica_rejects_produce_requests() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster
         .run("topic create orders --partitions 1 --replication-factor 1")

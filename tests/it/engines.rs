@@ -137,7 +137,7 @@ async fn a_stored_cluster_keeps_its_engine_and_is_formatted_once() {
 }
 
 #[test]
-fn an_engine_that_cannot_start_says_why() {
+fn an_engine_startup_failure_reports_its_cause() {
     let user = User::new();
     let run = |options: &[&str], exit, message| {
         user.fails(
@@ -209,7 +209,7 @@ fn an_engine_file_limits_the_nodes_and_names_its_open_ports() {
 }
 
 #[test]
-fn a_cluster_that_answers_late_passes() {
+fn clean_startup_passes_with_slow_client_links() {
     let user = User::new();
     let status = user.up(&["--client-links"]);
     user.ok(&["net", "slow", "client=all", "175ms"]);
@@ -242,7 +242,7 @@ fn scenarios_that_need_three_nodes_are_not_run_on_one() {
 
 /// The test listens in place of a broker that the signal has not reached, or that has taken the port.
 #[test]
-fn a_port_that_stays_open_fails_a_kill_and_the_next_start() {
+fn kill_up_and_down_fail_if_the_port_of_a_killed_node_stays_open() {
     let user = User::new();
     let engine = user.file("e.toml", FORKING);
     let status = user.up(&["--nodes", "1", "--engine", &engine, "--wait", "none"]);
@@ -270,7 +270,7 @@ async fn a_broker_started_by_a_wrapper_script_gets_its_grace_period() {
 }
 
 #[test]
-fn a_script_can_be_paused_while_it_starts_a_command() {
+fn pause_works_on_a_wrapper_script_that_is_forking() {
     let user = User::new();
     let engine = "name = 'busy'\ncommand = ['sh', '-c', 'while env true; do :; done']";
     let engine = user.file("e.toml", engine);
@@ -283,7 +283,7 @@ fn a_script_can_be_paused_while_it_starts_a_command() {
 
 /// A node of another cluster answers in place of a broker that the signal has not reached.
 #[test]
-fn a_broker_that_still_answers_fails_a_pause() {
+fn pause_fails_if_the_broker_still_responds() {
     let (user, other) = (User::new(), User::new());
     let real = other.up(&["--nodes", "1"])["nodes"][0]["ports"]["kafka"].to_string();
     let engine = user.file("e.toml", FORKING);

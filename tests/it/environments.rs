@@ -25,7 +25,7 @@ fn run_works_without_a_home_that_can_be_written() {
 }
 
 #[test]
-fn without_a_home_no_cluster_is_stored_where_others_can_write() {
+fn without_home_no_cluster_is_stored_in_a_world_writable_directory() {
     let (user, temp) = (User::new(), tempfile::tempdir().unwrap());
     let shared = temp.path().join("chronik-dev");
     std::fs::create_dir_all(shared.join("clusters")).unwrap();
@@ -107,7 +107,7 @@ fn a_failed_run_keeps_its_logs_and_nothing_else() {
 }
 
 #[test]
-fn a_command_that_stops_its_cluster_gets_no_other_one_and_leaves_logs_only_if_it_fails() {
+fn run_does_not_replace_a_cluster_that_its_command_stops_and_keeps_logs_on_failure() {
     let user = User::new();
     let run = |script: &str| {
         let script = format!(
@@ -129,7 +129,7 @@ fn a_command_that_stops_its_cluster_gets_no_other_one_and_leaves_logs_only_if_it
 }
 
 #[test]
-fn the_children_of_a_command_end_with_run() {
+fn killing_run_also_kills_the_child_processes_of_its_command() {
     let user = User::new();
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
         let mut run = user.spawn(&[
@@ -151,7 +151,7 @@ fn the_children_of_a_command_end_with_run() {
 /// `script` provides the terminal. The command ignores the SIGHUP of a terminal that is closed.
 #[cfg(target_os = "linux")]
 #[test]
-fn on_a_terminal_the_children_of_a_command_end_with_run() {
+fn on_a_terminal_child_processes_of_the_command_exit_with_run() {
     let user = User::new();
     let run = r#"exec chronik-dev run --nodes 1 -- sh -c 'trap "" HUP; sleep 100 & echo pids $PPID $!; wait'"#;
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
@@ -168,7 +168,7 @@ fn on_a_terminal_the_children_of_a_command_end_with_run() {
 }
 
 #[test]
-fn a_command_reads_the_stdin_of_run() {
+fn run_passes_its_stdin_to_the_command() {
     let user = User::new();
     let mut command = user.command(&["run", "--nodes", "1", "--", "cat"]);
     command.stdin(Stdio::piped());
@@ -249,7 +249,7 @@ fn a_temporary_directory_that_is_not_utf_8_is_reported() {
 }
 
 #[test]
-fn a_command_that_kills_run_at_once_ends_too() {
+fn a_command_that_immediately_kills_run_is_not_orphaned() {
     let user = User::new();
     let script = "echo $$; kill -s KILL $PPID; exec sleep 100";
     for _ in 0..10 {

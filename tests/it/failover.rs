@@ -112,7 +112,7 @@ async fn a_stopping_leader_transfers_leadership_first() {
 }
 
 #[tokio::test]
-async fn a_paused_leader_acks_nothing_stale_when_it_wakes() {
+async fn a_resumed_former_leader_sends_no_stale_acks() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let orders = Loaded::create(&cluster, "orders", 1).await;
     // The patient producers still wait for the paused leader when it resumes.
@@ -162,7 +162,7 @@ async fn a_sequence_gap_after_a_leader_change_is_retriable() {
 /// A replaced leader lacks the producer's newest batches. If it returned the final error for a gap,
 /// the producer would start again with a new id, and send again what is in the log.
 #[tokio::test]
-async fn a_paused_leader_rejects_no_sequence_that_fits_the_new_leader() {
+async fn a_resumed_former_leader_returns_not_leader_instead_of_a_sequence_error() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let put = async |node: NodeId, sequence: i32| {

@@ -26,7 +26,7 @@ fn run(user: &User, commands: &str) -> String {
 }
 
 #[test]
-fn commands_are_shown_and_give_a_verdict() {
+fn a_scenario_prints_its_fault_commands_and_reaches_a_verdict() {
     let said = run(&User::new(), "kill = '@ kill {id}'\nstart = '@ start {id}'");
     assert!(
         said.starts_with("exit Some(0)") && said.contains("Failover in"),
@@ -46,7 +46,7 @@ fn a_broker_may_lead_again_before_its_kill_command_ends() {
 }
 
 #[test]
-fn a_command_that_fails_hangs_or_has_no_effect_is_undone() {
+fn a_fault_command_that_fails_hangs_or_has_no_effect_is_undone() {
     for (kill, why) in [
         ("echo denied >&2; false", "denied"),
         ("sleep 60", "did not end within 1s"),

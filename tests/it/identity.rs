@@ -30,7 +30,7 @@ fn replace(user: &User, dev: &Value) {
 }
 
 #[test]
-fn a_command_for_a_stopped_cluster_does_not_reach_the_one_on_its_ports() {
+fn a_command_for_a_stopped_cluster_does_not_reach_another_cluster_on_its_ports() {
     let user = User::new();
     replace(&user, &user.up(&[]));
     for command in [
@@ -94,7 +94,7 @@ fn the_cluster_of_a_test_library_has_random_ports() {
 }
 
 #[test]
-fn a_stopped_cluster_moves_with_its_records() {
+fn a_stopped_cluster_keeps_its_records_when_restarted_on_other_ports() {
     let user = User::new();
     let before = user.up(&[]);
     user.ok(&["topic", "create", "orders"]);
@@ -140,7 +140,7 @@ fn a_supervisor_without_its_data_directory_exits() {
 }
 
 #[test]
-fn a_name_does_not_reach_the_cluster_that_has_taken_over_its_directory() {
+fn a_stale_cluster_name_does_not_resolve_to_a_new_cluster_in_its_directory() {
     let user = User::new();
     let dir = user.path("chosen").display().to_string();
     user.up(&["--nodes", "1", "--data-dir", &dir]);
@@ -173,7 +173,7 @@ fn a_wipe_keeps_the_files_of_the_user() {
 }
 
 #[tokio::test]
-async fn a_running_cluster_restores_its_marker() {
+async fn a_running_cluster_recreates_its_deleted_marker_file() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let marker = user.cluster().join(".chronik-dev");
@@ -213,7 +213,7 @@ fn another_data_home_finds_a_cluster_by_its_directory_but_not_by_a_stale_name() 
 }
 
 #[test]
-fn commands_leave_a_cluster_alone_that_is_not_in_the_named_directory() {
+fn commands_do_not_affect_a_cluster_outside_the_given_data_dir() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     for words in ["down --wipe", "topic delete orders", "kill 1"] {
@@ -266,7 +266,7 @@ fn up_starts_a_restored_backup_with_another_id() {
 }
 
 #[test]
-fn a_topic_is_not_deleted_in_the_only_running_cluster_unless_that_is_named() {
+fn topic_delete_does_not_default_to_the_only_running_cluster() {
     let user = User::new();
     user.up(&["--nodes", "1", "--cluster", "other"]);
     user.ok(&["topic", "create", "orders"]);
@@ -282,7 +282,7 @@ fn a_macos_finder_file_does_not_block_a_new_cluster() {
 }
 
 #[test]
-fn down_refuses_all_with_a_name_but_not_with_the_variable() {
+fn down_all_conflicts_with_the_cluster_flag_but_not_the_environment_variable() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let refused = user.run(&["down", "--all", "--wipe", "--cluster", "other"]);
@@ -299,7 +299,7 @@ fn down_refuses_all_with_a_name_but_not_with_the_variable() {
 }
 
 #[test]
-fn a_hint_names_dev_if_the_variable_names_another_cluster() {
+fn hints_include_cluster_dev_if_the_environment_selects_another_cluster() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);

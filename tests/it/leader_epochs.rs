@@ -75,7 +75,7 @@ impl Orders {
 }
 
 #[tokio::test]
-async fn the_epoch_rises_although_another_node_remembers_an_old_one() {
+async fn the_leader_epoch_increases_after_disk_loss_despite_a_stale_peer() {
     let orders = Orders::create(3, 1);
     let replica = orders.partition().await.replicas[0];
     let (stale, current) = (others(replica)[0], others(replica)[1]);
@@ -89,7 +89,7 @@ async fn the_epoch_rises_although_another_node_remembers_an_old_one() {
 }
 
 #[tokio::test]
-async fn the_epoch_rises_after_a_repair_from_an_old_copy() {
+async fn the_leader_epoch_increases_after_a_repair_from_a_stale_replica() {
     let orders = Orders::create(5, 3);
     let replicas = orders.partition().await.replicas;
     orders.run(&format!("kill {}", replicas[0]));
@@ -115,7 +115,7 @@ async fn a_leader_whose_followers_have_lost_their_disks_serves_after_a_repair() 
 }
 
 #[tokio::test]
-async fn a_repair_without_the_only_replica_names_the_partition() {
+async fn repair_reports_a_partition_whose_only_replica_is_excluded() {
     let orders = Orders::create(3, 1);
     let replica = orders.partition().await.replicas[0].to_string();
     let text = orders

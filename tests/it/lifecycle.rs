@@ -122,7 +122,7 @@ fn foreground_up_prints_the_ready_line_and_killing_it_ends_the_nodes() {
 }
 
 #[test]
-fn a_node_that_is_run_by_hand_is_a_member_like_any_other() {
+fn a_manually_started_node_joins_the_cluster() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["stop", "2"]);
@@ -252,7 +252,7 @@ fn a_failed_start_reports_its_cause_and_leaves_no_process() {
 }
 
 #[test]
-fn a_start_that_takes_too_long_says_what_it_waited_for() {
+fn a_startup_timeout_reports_the_unmet_condition() {
     let user = User::new();
     let (code, late) = user.json(&["up", "--port-base", &base(), "--timeout", "1ms"]);
     assert_eq!(code, 3, "{late}");
@@ -289,7 +289,7 @@ fn a_detached_cluster_inherits_no_file_descriptor_of_its_launcher() {
 }
 
 #[test]
-fn a_damaged_cluster_file_is_set_aside_and_named() {
+fn a_damaged_cluster_file_is_renamed_and_reported() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);

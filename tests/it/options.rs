@@ -59,7 +59,7 @@ fn scenario_applies_an_option_or_refuses_it() {
 }
 
 #[test]
-fn set_adds_to_its_variable_and_an_empty_variable_is_ignored() {
+fn the_set_flag_merges_with_the_environment_and_empty_variables_are_ignored() {
     let user = User::new();
     let variables = "CHRONIK_NODES= CHRONIK_ENGINE= CHRONIK_SET=num.partitions=7";
     let script = "chronik-dev topic create t; chronik-dev topic describe t --json";

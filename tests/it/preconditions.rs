@@ -46,7 +46,7 @@ async fn a_taken_port_is_reported_with_its_service_and_holder() {
 
 #[cfg(not(feature = "planted-bugs"))]
 #[tokio::test]
-async fn no_bug_can_be_planted_in_a_release() {
+async fn a_release_build_rejects_planted_bugs() {
     let user = User::new();
     let words = ["up", "-d", "--ephemeral", "--set", "bug=ack-at-append"];
     let ran = user.call(&words).await;
@@ -56,7 +56,7 @@ async fn no_bug_can_be_planted_in_a_release() {
 }
 
 #[tokio::test]
-async fn a_directory_that_is_no_cluster_is_left_alone() {
+async fn up_and_wipe_do_not_modify_a_directory_that_is_not_a_cluster() {
     let user = User::new();
     let dir = user.path("precious");
     std::fs::create_dir(&dir).expect("a directory can be made");

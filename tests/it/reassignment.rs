@@ -201,7 +201,7 @@ async fn the_only_replica_serves_again_after_it_has_moved_and_lost_its_disk() {
 }
 
 #[tokio::test]
-async fn the_leader_epoch_rises_although_no_node_remembers_it() {
+async fn the_leader_epoch_increases_after_a_reassigned_sole_replica_loses_its_disk() {
     let two = NODES[1];
     let cluster = moved_to(&[two]).await;
     let epoch = async || {

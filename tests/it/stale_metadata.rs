@@ -77,7 +77,7 @@ async fn a_deleted_topic_accepts_no_record_behind_a_cut_or_reset_link() {
 }
 
 #[tokio::test]
-async fn a_topic_that_a_second_deletion_calls_unknown_accepts_no_record() {
+async fn a_stale_node_rejects_produce_once_a_repeated_deletion_returns_unknown_topic() {
     let stale = StaleNode::after("cut").await;
     stale.delete_within(Duration::ZERO).await;
     assert_eq!(stale.delete_within(SOON).await, UNKNOWN_TOPIC);
@@ -154,7 +154,7 @@ async fn a_coordinator_without_a_link_to_the_metadata_leader_commits_at_the_firs
 }
 
 #[tokio::test]
-async fn a_coordinator_behind_a_cut_link_knows_that_a_topic_is_new() {
+async fn a_coordinator_behind_a_cut_link_returns_no_stale_offset_for_a_recreated_topic() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.run("topic create orders").await;
     let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();

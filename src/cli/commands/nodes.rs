@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signals_have_numbers_and_names() {
+    fn a_signal_is_parsed_from_its_number_or_name() {
         assert_eq!(signal("9"), Ok(9));
         assert_eq!(signal("SIGTERM"), Ok(15));
         assert_eq!(signal("term"), Ok(15));

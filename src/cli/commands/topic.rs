@@ -439,7 +439,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_number_that_was_left_out_is_replaced_by_our_default() {
+    fn topic_create_falls_back_to_defaults_only_for_omitted_counts() {
         let rejected = |code| CallError::Broker {
             addr: ([127, 0, 0, 1], 1).into(),
             code: ErrorCode(code),

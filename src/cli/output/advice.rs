@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_for_a_taken_port_works() {
+    fn port_conflict_hints_depend_on_the_clusters_involved() {
         let conflict = |user: Option<&str>, stored: Option<&str>| PortConflict {
             taken: PortTaken {
                 port: 9092,

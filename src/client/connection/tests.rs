@@ -136,7 +136,7 @@ async fn a_late_response_does_not_affect_the_next_request() {
 }
 
 #[tokio::test]
-async fn the_queue_is_bounded() {
+async fn try_send_returns_busy_when_the_request_queue_is_full() {
     let (client, broker) = pair().await;
     let mut answers = Vec::new();
     let full = loop {

@@ -123,7 +123,7 @@ async fn one_per_request_sends_each_record_alone() {
 }
 
 #[tokio::test]
-async fn the_first_batch_may_exceed_the_size_limit_of_a_first_request() {
+async fn a_100_kb_record_is_acked_as_the_first_batch_of_a_producer() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;

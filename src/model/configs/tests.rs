@@ -18,7 +18,7 @@ fn every_config_default_is_a_valid_value() {
 }
 
 #[test]
-fn names_are_unique_and_every_broker_name_is_a_broker_config() {
+fn config_names_are_unique_and_every_broker_synonym_exists() {
     for table in [TOPIC, BROKER] {
         for key in table {
             let same = table.iter().filter(|other| other.name == key.name).count();

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_its_line() {
+    fn an_engine_file_error_reports_its_line_number() {
         for (rest, line, message) in [
             ("comand = 1", 3, "unknown field `comand`"),
             ("[files]\na = \"\"\"\nx\n{kafak}\"\"\"", 6, "{kafak}"),

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn short_writes_continue_where_they_stopped() {
+    fn a_partial_socket_write_resumes_at_the_first_unsent_byte() {
         let mut queue = ResponseQueue::default();
         for bytes in [b"abc".as_slice(), b"de", b"f"] {
             queue.push(response(bytes));

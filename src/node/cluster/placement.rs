@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn only_two_replicas_get_an_extra_voter() {
+    fn only_a_partition_with_two_replicas_gets_an_extra_voter() {
         let (four, live) = (ids(&[1, 2, 3, 4]), ids(&[1, 2, 4]));
         let extra = |replicas: &[u64]| extra_voter(&four, &live, &ids(replicas));
         assert_eq!(extra(&[1, 2]), Some(NodeId(4)));

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_is_served_beside_idle_ones() {
+    async fn idle_connections_do_not_block_a_new_client() {
         let served = served(MAX_CONNECTIONS).await;
         let mut idle = Vec::new();
         for _ in 0..64 {

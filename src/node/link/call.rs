@@ -77,6 +77,7 @@ impl Links {
     }
 }
 
+/// Serializes to `MessagePack`.
 pub fn encode(message: &impl Serialize) -> Bytes {
     rmp_serde::to_vec(message)
         .expect("a message is plain data")

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_refuses_and_recovers() {
+    fn a_full_send_queue_rejects_frames_until_it_is_drained() {
         let (sender, mut batches) = SendQueue::new();
         sender.push(frame(QUEUE_BYTES + 1)).unwrap();
         assert_eq!(sender.push(frame(1)), Err(SendError::Full));

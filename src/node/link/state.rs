@@ -80,6 +80,7 @@ impl TaskSpawner {
         &self.runtime
     }
 
+    /// Runs `task` on the runtime of the links until it finishes or is canceled.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let cancel = self.cancel.clone();
         let task = cancel.run_until_cancelled_owned(task);

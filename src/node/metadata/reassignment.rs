@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_returns_is_a_new_member() {
+    fn a_replica_reassigned_back_to_a_node_gets_a_new_member_id() {
         let mut partition = partition(&assignment(&[1], None));
         for (node, at) in [(2, 7), (1, 9)] {
             partition.move_to(&assignment(&[node], None), at);
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_of_an_older_version_keeps_the_ids_of_its_raft_log() {
+    fn a_reassignment_in_the_older_format_keeps_its_raft_member_ids() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
         partition.move_without_member_ids(&assignment(&[4, 2], Some(1)), 7);
         assert_eq!(partition.member(NodeId(4)), MemberId(4));

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_committed_records_are_deleted() {
+    fn delete_records_rejects_offsets_beyond_the_high_watermark() {
         let offsets = Offsets {
             log_start: 5,
             high_watermark: 20,

@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_begins_with_the_first_batch_that_it_resends() {
+    fn an_unknown_producer_may_start_only_by_retrying_its_first_rejected_batch() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         assert!(!batches.may_begin(&key(51), now), "50 was rejected");
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_was_rejected_elsewhere_comes_first() {
+    fn an_unknown_producer_may_start_at_a_sequence_before_its_rejected_batch() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(1), now));
         assert!(batches.may_begin(&key(i32::MAX), now), "1 comes after it");

@@ -383,7 +383,7 @@ async fn a_timeout_on_a_full_append_queue_counts_as_a_rejection() {
 /// A coordinator loads its log when its node accepts appends again. Batches from before the
 /// interruption have to be in the log by then, or never.
 #[tokio::test]
-async fn batches_from_before_an_interruption_come_first() {
+async fn the_proposer_drains_interrupted_batches_before_it_appends_new_ones() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     let (partition, group) = (&node.partition, node.partition.raft());

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_counts_once_in_its_term() {
+    fn election_stats_count_each_leader_once_per_term() {
         let (stats, mut last) = (ElectionStats::default(), LastCountedLeader::default());
         for now in [
             status(0, None),

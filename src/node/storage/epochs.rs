@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_makes_an_empty_term_visible_again() {
+    fn truncation_restores_the_end_offset_of_an_epoch_without_records() {
         let mut terms = table();
         terms.truncate(Some(5));
         assert_eq!(terms.end_of(2, 0, 10), (2, 10));

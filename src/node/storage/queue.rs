@@ -70,6 +70,7 @@ enum Stop {
 }
 
 impl WriteOp {
+    /// The size of the WAL records, including their headers.
     pub fn bytes(&self) -> u64 {
         let payload = |record: &WalRecord| record.payload().len() + HEADER;
         self.records.iter().map(payload).sum::<usize>() as u64

@@ -291,7 +291,7 @@ mod tests {
     use crate::node::storage::tests::at;
 
     #[test]
-    fn a_log_that_is_created_again_keeps_its_snapshot() {
+    fn a_checkpoint_keeps_the_snapshot_of_a_recreated_log() {
         let root = tempfile::tempdir().unwrap();
         let disk = Disk::open(root.path(), Faults::of_directory(root.path())).unwrap();
         disk.create_dir("groups").unwrap();

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn version_0_is_read() {
+    fn a_version_0_transaction_value_is_decoded() {
         let head = b"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x07\x00\x03\x00\x00\xea\x60";
         let times = b"\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x01";
         let topics =

@@ -113,6 +113,7 @@ impl BatchBuilder {
         self.count += 1;
     }
 
+    /// The number of records, not of bytes.
     pub fn len(&self) -> usize {
         self.count as usize
     }

@@ -202,7 +202,7 @@ fn a_failed_record_must_be_stored_or_sent_again() {
 }
 
 #[test]
-fn a_killed_client_cannot_retry() {
+fn a_send_that_fails_just_before_an_application_kill_is_not_reported() {
     let goes_on = run()
         .failed("a")
         .acked("b")
@@ -220,7 +220,7 @@ fn a_killed_client_cannot_retry() {
 }
 
 #[test]
-fn a_deleted_topic_proves_no_loss() {
+fn a_failed_send_to_a_deleted_topic_is_undecided() {
     let deleted = |run: &mut Run| run.topics.logs.clear();
     run().failed("a").with(deleted).finds(&[Undecided]);
     run().failed("a").acked("a").with(deleted).finds(&[]);
@@ -254,7 +254,7 @@ fn a_record_acked_with_acks_1_may_be_lost() {
 }
 
 #[test]
-fn options_decide_what_is_an_error() {
+fn the_strict_and_allow_options_decide_which_findings_fail_the_run() {
     let plain = || run().acked("a").last(|batch| batch.idempotent = false);
     assert_eq!(
         plain().finds(&[NoIdempotence]).conclusion(),
@@ -317,7 +317,7 @@ fn a_group_with_lag_must_fetch_after_a_fault() {
 }
 
 #[test]
-fn each_input_needs_its_output_before_its_commit() {
+fn an_input_committed_without_its_output_record_is_reported() {
     let with = |rule| run().expect(rule).stored("in", "ab").fetched(0, 2);
     with("in => out").acked("ab").committed(2).finds(&[]);
     with("in -> out").acked("aba").finds(&[]);
@@ -401,7 +401,7 @@ fn topics_are_not_read_from_a_deposed_leader() {
 }
 
 #[test]
-fn unfinished_work_and_removed_records_are_no_errors() {
+fn pending_work_and_deleted_records_are_not_reported_as_errors() {
     let behind = || run().expect("in -> out").stored("in", "ab").acked("a");
     behind().finds(&[MissingOutput]);
     behind()

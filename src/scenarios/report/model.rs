@@ -102,6 +102,7 @@ impl ScenarioReport {
         runs.max().expect("a scenario has a run")
     }
 
+    /// The sum over all runs.
     pub fn took(&self) -> Duration {
         self.runs.iter().map(|run| run.took).sum()
     }

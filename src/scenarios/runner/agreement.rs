@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_port_controller_or_cluster_id_fails_and_other_hosts_are_returned() {
+    fn nodes_may_disagree_on_broker_hosts_but_not_on_ports_controller_or_cluster_id() {
         let known = BTreeMap::from([(ONE, address("127.0.0.1:9092"))]);
         let check =
             |change: fn(&mut ClusterView)| other_addresses(&views(change), &known).map_err(drop);

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_does_not_depend_on_how_it_was_fetched() {
+    fn the_content_hash_does_not_depend_on_fetch_boundaries() {
         let (one, two) = (batch(0, 0..4), batch(4, 4..8));
         let mut both = one.clone();
         both.extend_from_slice(&two);
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_goes_back_is_recorded() {
+    fn a_batch_with_regressing_offsets_is_recorded() {
         let mut bytes = batch(10, 0..2);
         for again in [batch(12, 2..4), batch(10, 0..2)] {
             bytes.extend_from_slice(&again);

@@ -426,6 +426,7 @@ impl Workload {
         *self.keep_open.borrow() == KeepOpen::Open
     }
 
+    /// Allows the transaction that is kept open to end. Does not wait for it.
     pub fn end_transaction(&self) {
         self.keep_open.send_replace(KeepOpen::No);
     }

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_is_asked_first_but_only_once() {
+    fn the_broker_rotation_tries_a_new_leader_first_but_only_once() {
         let mut route = route();
         let mut next = |leader| {
             route.follow(Some(NodeId(leader)));

@@ -65,6 +65,7 @@ impl ClientSpans {
         self.began = Some(self.recorder.now());
     }
 
+    /// Records when the load stopped. Only the first call counts.
     pub fn stop_load(&mut self) {
         self.load_stopped.get_or_insert(self.recorder.now());
     }

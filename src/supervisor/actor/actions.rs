@@ -79,6 +79,7 @@ impl Supervisor {
         Ok(())
     }
 
+    /// Sends SIGCONT if the node is paused, and does nothing otherwise.
     pub fn resume(&mut self, id: NodeId) {
         let node = &self.nodes[id.position()];
         if node.state() == NodeState::Paused {

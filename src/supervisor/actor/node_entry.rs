@@ -152,6 +152,7 @@ impl NodeEntry {
         self.expect_exit(Some(kill_at));
     }
 
+    /// Sends SIGKILL and marks the exit as expected. Does not wait for it.
     pub fn kill(&mut self) {
         self.signal(Signal::SIGKILL);
         self.expect_exit(None);

@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_during_a_start_waits_for_the_nodes() {
+    async fn a_control_request_during_startup_waits_until_the_nodes_are_listed() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = UserDirs {
             data_home: root.path().to_owned(),

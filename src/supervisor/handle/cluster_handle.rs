@@ -124,6 +124,7 @@ impl ClusterHandle {
         Ok(Self { supervisor, ..self })
     }
 
+    /// Tries to connect to the supervisor. Only a `NotRunning` error counts as stopped.
     pub async fn has_stopped(&self) -> bool {
         let dialed = self.dial().await;
         dialed.is_err_and(|error| error.code == ControlErrorCode::NotRunning)

@@ -25,6 +25,7 @@ impl TerminationSignals {
         })
     }
 
+    /// Waits for SIGINT, SIGTERM or, if it is handled, SIGHUP.
     pub async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

@@ -120,6 +120,7 @@ impl ClusterDir {
         self.spec_file().with_added_extension("copy")
     }
 
+    /// The directory with this node's files.
     pub fn node(&self, node: NodeId) -> PathBuf {
         self.path.join(node.to_string())
     }

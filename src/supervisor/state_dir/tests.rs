@@ -60,7 +60,7 @@ fn a_directory_cannot_be_claimed_twice() {
 }
 
 #[test]
-fn a_check_for_a_lock_never_makes_a_directory_busy() {
+fn probing_the_directory_lock_does_not_fail_a_concurrent_claim() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let claimed = taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());
@@ -168,7 +168,7 @@ fn only_ephemeral_directories_without_a_supervisor_are_removed() {
 }
 
 #[test]
-fn files_are_private() {
+fn the_cluster_directory_and_spec_are_accessible_only_to_their_owner() {
     use std::os::unix::fs::PermissionsExt;
     let root = tempfile::tempdir().unwrap();
     let claimed = taken(claim(&user_dirs(root.path()), &name(), &DataLocation::Default).unwrap());
@@ -179,7 +179,7 @@ fn files_are_private() {
 }
 
 #[test]
-fn a_wipe_spares_the_cluster_that_has_taken_over_the_name() {
+fn a_wipe_keeps_a_newer_cluster_with_the_same_name() {
     for home in [DataLocation::Default, DataLocation::Ephemeral] {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());

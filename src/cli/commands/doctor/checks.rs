@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_of_an_own_running_cluster_are_a_problem_only_for_a_stored_cluster() {
+    fn a_port_used_by_another_of_our_clusters_is_a_problem_only_for_a_stored_cluster() {
         let conflict = |user: Option<&str>, stored: Option<&str>| PortConflict {
             taken: PortTaken {
                 port: 9092,
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_without_a_cluster_is_a_leftover() {
+    fn doctor_reports_a_supervisor_log_without_a_cluster_as_a_leftover() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let name = "gone".parse().unwrap();

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scratch_file_is_gone_at_once() {
+    fn the_disk_check_examines_each_disk_once_and_leaves_no_scratch_file() {
         let root = tempfile::tempdir().unwrap();
         let places = [root.path().to_owned(), root.path().join("to/come")];
         let findings = examine(&places);

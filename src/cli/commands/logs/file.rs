@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_begins_with_a_whole_line() {
+    fn tailing_a_log_starts_at_a_line_boundary() {
         let place = tempfile::tempdir().unwrap();
         let path = place.path().join("node.log");
         std::fs::write(&path, "first\nsecond\nthird\n").unwrap();

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_without_a_leader_has_no_lag() {
+    fn lag_is_not_reported_for_a_partition_without_a_leader() {
         let shots = [shot(
             0.0,
             "chronik_partition_role{topic=\"a\",partition=\"0\",role=\"leader\"} 0\n",

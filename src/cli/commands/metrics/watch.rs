@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_steps_are_counted() {
+    fn elapsed_time_is_rounded_up_to_whole_scrape_steps() {
         let over = Duration::from_secs(2);
         let steps = [0, 190, 200, 201, 1_900, 5_000];
         let steps = steps.map(|ms| steps_in(Duration::from_millis(ms), over));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_hangs_is_asked_twice_at_most() {
+    async fn an_unresponsive_node_is_scraped_at_most_twice() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let nodes = [(NodeId(1), ports(listener.local_addr().unwrap().port()))];
         let watched = watch(&nodes, Duration::from_millis(10)).await;

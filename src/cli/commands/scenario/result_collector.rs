@@ -65,6 +65,7 @@ impl ResultCollector {
         self.report.interrupted = true;
     }
 
+    /// Renders the summary and attaches the warnings and any failure. Prints nothing.
     pub fn conclude(self, printer: &Printer) -> Outcome {
         let report = &self.report;
         let text = render::summary::text(report, printer.stdout);
@@ -148,7 +149,7 @@ mod tests {
     use crate::scenarios::report::samples::one_of_each;
 
     #[test]
-    fn the_first_exit_code_that_applies_is_taken() {
+    fn the_exit_code_ranks_interrupted_over_failed_over_inconclusive() {
         let mut report = one_of_each();
         for (conclusion, code) in [
             (Conclusion::Interrupted, 130),

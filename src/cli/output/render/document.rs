@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn depth_is_bounded() {
+    fn deeply_nested_json_renders_without_a_stack_overflow() {
         let deep = format!("{}1 {}", "[ ".repeat(5000), "]".repeat(5000));
         let line = marked(&raw(&deep), &Highlights::new());
         assert_eq!(line.len(), 10_001);

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_is_cut_around_its_first_match() {
+    fn a_long_document_is_truncated_around_its_first_match() {
         let far = format!(
             "{}{OPEN}needle{CLOSE}{}",
             "é ".repeat(900),
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_fit_a_terminal() {
+    fn hit_rows_fit_the_terminal_width() {
         let hit = json!({
             "_index": "orders", "_partition": 0, "_offset": 7, "_timestamp": 0,
             "_key": "k".repeat(340), "_source": { "text": "x".repeat(900) },

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_names_facts_and_hints() {
+    fn a_failure_is_printed_with_its_facts_and_hints() {
         assert_eq!(
             text_of(&failure(), Style::plain()),
             "error: node-2 did not become ready within 30s\n  \
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn the_envelope_keeps_its_shape() {
+    fn the_json_envelope_format_is_stable() {
         let envelope = envelope_of("up", &failure());
         let envelope: Value = serde_json::from_str(&envelope).unwrap();
         assert_eq!(envelope["status"], "error");

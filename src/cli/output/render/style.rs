@@ -81,6 +81,7 @@ impl Style {
         }
     }
 
+    /// Resolves `Auto` from the environment first, then from whether `term` is a terminal.
     pub fn of(choice: ColorChoice, term: &Term) -> Self {
         let terminal = term.is_term();
         let choice = match choice {

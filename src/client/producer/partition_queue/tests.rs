@@ -57,7 +57,7 @@ fn a_failure_of_another_broker_does_not_reset_the_leader() {
 }
 
 #[test]
-fn sequences_wrap_to_zero() {
+fn sequence_numbers_wrap_to_zero() {
     let mut queue = queue();
     queue.next_sequence = i32::MAX;
     push(&mut queue);

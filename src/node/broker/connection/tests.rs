@@ -242,7 +242,7 @@ async fn the_number_of_pipelined_requests_is_limited() {
 }
 
 #[tokio::test]
-async fn a_request_may_have_no_response_and_a_fatal_one_closes_the_connection() {
+async fn a_request_without_a_response_is_skipped_and_a_fatal_one_closes_the_connection() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"s1", b"e2", b"f3"] {
@@ -253,7 +253,7 @@ async fn a_request_may_have_no_response_and_a_fatal_one_closes_the_connection() 
 }
 
 #[tokio::test]
-async fn a_frame_may_come_byte_by_byte() {
+async fn a_frame_received_byte_by_byte_is_reassembled() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for byte in framed(b"e-slow") {
@@ -388,7 +388,7 @@ async fn a_half_closed_connection_still_gets_its_responses() {
 }
 
 #[tokio::test]
-async fn too_many_connections_are_refused_until_one_ends() {
+async fn connections_over_the_limit_are_refused_until_one_closes() {
     let bench = bench(Limits {
         connections: 1,
         ..default_limits()
@@ -410,7 +410,7 @@ async fn too_many_connections_are_refused_until_one_ends() {
 }
 
 #[tokio::test]
-async fn frames_wait_for_the_shared_budget() {
+async fn a_request_waits_while_the_shared_memory_budget_is_exhausted() {
     let bench = bench(Limits {
         budget_bytes: 2048,
         small_request_bytes: 0,
@@ -447,7 +447,7 @@ async fn a_small_request_does_not_wait_for_the_budget() {
 }
 
 #[tokio::test]
-async fn a_client_that_stalls_within_a_frame_gives_up_scarce_memory() {
+async fn a_connection_stalled_mid_frame_is_closed_when_memory_is_scarce() {
     let bench = bench(Limits {
         budget_bytes: 32 << 10,
         stall_deadline: Duration::from_millis(20),

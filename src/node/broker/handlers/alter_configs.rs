@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn all_configs_are_replaced_by_valid_ones() {
+    fn alter_configs_replaces_all_configs_and_rejects_invalid_ones() {
         let valid = [config("retention.ms", Some("5"))];
         let all = BTreeMap::from([("retention.ms".to_owned(), "5".to_owned())]);
         assert_eq!(replacement(TOPIC, &valid), Ok(ConfigChange::Replace(all)));

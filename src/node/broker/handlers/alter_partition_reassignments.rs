@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_have_to_be_different_nodes_of_the_cluster() {
+    fn a_reassignment_rejects_duplicate_and_unknown_replicas() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         assert_eq!(plan(&fixture, 0, Some(&[3, 1, 2])), Ok(vec![3, 1, 2]));

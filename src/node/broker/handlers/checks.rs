@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_differ_in_dots_collide() {
+    fn topic_names_that_differ_only_in_dots_and_underscores_collide() {
         let mut fixture = Fixture::new();
         fixture.topic("a.b_c", 1);
         let code = |name| {

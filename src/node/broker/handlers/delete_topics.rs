@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_ids_are_found_unless_they_are_repeated() {
+    fn delete_topics_rejects_duplicate_unknown_and_internal_topics() {
         let mut fixture = Fixture::new();
         let id = fixture.topic("a", 1);
         fixture.topic("__consumer_offsets", 1);

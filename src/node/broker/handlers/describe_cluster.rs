@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn names_the_live_brokers_and_a_live_controller_only() {
+    fn describe_cluster_omits_brokers_and_controllers_that_are_down() {
         let mut fixture = Fixture::new();
         let answer = respond(&fixture.view(), &DescribeClusterRequest::default());
         let ports: Vec<i32> = answer.brokers.iter().map(|broker| broker.port).collect();
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_no_controllers_to_list() {
+    fn describe_cluster_rejects_the_controller_endpoint_type() {
         let request = DescribeClusterRequest::default().with_endpoint_type(2);
         let answer = respond(&Fixture::new().view(), &request);
         assert_eq!(answer.error_code, 114);

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_metadata_partition_is_known() {
+    fn describe_quorum_accepts_only_the_metadata_partition() {
         assert!(names_metadata(&request(&[(METADATA_TOPIC, 0)])));
         for partitions in [
             &[][..],

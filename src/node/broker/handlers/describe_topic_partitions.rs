@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_continue_where_the_last_one_ended() {
+    fn pagination_resumes_at_the_cursor() {
         let mut fixture = Fixture::new();
         for (name, partitions) in [("a", 2), ("b", 3), ("c", 1)] {
             fixture.topic(name, partitions);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_that_do_not_exist_are_errors_in_order_of_their_names() {
+    fn topics_are_sorted_by_name_and_unknown_ones_get_an_error() {
         let mut fixture = Fixture::new();
         fixture.topic("b", 1);
         let response = respond(&fixture.view(), &request(&["c", "b", "b", "a/"]));

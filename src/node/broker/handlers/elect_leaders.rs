@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_found_with_their_first_replica() {
+    fn the_preferred_leader_is_the_first_replica_of_an_existing_partition() {
         let mut fixture = Fixture::new();
         let id = fixture.topic("a", 2);
         let find = |topic, index| find(&fixture.image, &(name(topic), index));
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn null_means_all_partitions() {
+    fn a_null_topic_list_selects_all_partitions() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 2);
         fixture.topic("b", 1);
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_for_all_partitions_gets_only_the_changes() {
+    fn an_election_for_all_partitions_omits_unchanged_ones_from_the_response() {
         let counts = |request: &ElectLeadersRequest| -> Vec<usize> {
             let topics = respond(request, &answers()).replica_election_results;
             topics

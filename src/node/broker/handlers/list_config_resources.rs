@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_type_is_refused() {
+    fn an_unknown_resource_type_is_rejected() {
         assert_eq!(list(1, &[TOPIC, 3]).error_code, 35);
     }
 }

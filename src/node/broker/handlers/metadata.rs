@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_those_that_clients_expect() {
+    fn unknown_and_invalid_topic_names_get_kafkas_error_codes() {
         let fixture = Fixture::new();
         let codes: Vec<i16> = answer(&fixture, &asks(&["nope", "a/b", ""]))
             .topics

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_keeps_its_id() {
+    fn a_telemetry_subscription_keeps_the_assigned_client_instance_id() {
         let request = GetTelemetrySubscriptionsRequest::default();
         let id = subscriptions(&request).client_instance_id;
         assert!(!id.is_nil());
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_push_needs_an_id() {
+    fn push_telemetry_requires_a_client_instance_id() {
         let request = PushTelemetryRequest::default();
         assert_eq!(push(&request).error_code, 42);
         let request = request.with_client_instance_id(Uuid::new_v4());

@@ -91,6 +91,7 @@ impl<'a> ClusterView<'a> {
         self.live.contains(&node)
     }
 
+    /// A leader that is down is reported as `LeaderNotAvailable`.
     pub fn leader(&self, topic: &TopicImage, index: u32) -> LeaderView {
         let mut leadership = (self.leadership)(topic.group(index));
         // During a move, the leader's metadata may be older or newer than this node's.

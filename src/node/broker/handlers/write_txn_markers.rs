@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_has_its_own_result() {
+    fn write_txn_markers_returns_an_error_code_per_partition() {
         let response = respond(&request(), results());
         let markers = response.markers.iter();
         let found: Vec<_> = markers

@@ -83,7 +83,7 @@ fn a_move_does_not_end_in_a_joint_membership() {
 }
 
 #[test]
-fn only_a_cancellation_goes_on_while_a_remaining_replica_is_down() {
+fn only_a_canceled_reassignment_proceeds_while_a_target_replica_is_down() {
     let mut partition = moving(&[1, 2, 3], &[1, 2, 4]);
     let members = members(&partition, &[1, 2, 3], &[4]);
     let required = |partition: &PartitionImage, down: &[u64]| {

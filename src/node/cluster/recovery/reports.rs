@@ -224,13 +224,13 @@ mod tests {
     }
 
     #[test]
-    fn of_two_equal_logs_only_one_forces_the_voters_in_a_new_term() {
+    fn only_one_of_two_replicas_with_equal_logs_forces_a_new_membership() {
         let [one, two] = [1, 2].map(|node| report(node, None, RecoveryState::Complete));
         assert_eq!((forces(&one, &two), forces(&two, &one)), (Some(6), None));
     }
 
     #[test]
-    fn a_learner_forces_the_voters_only_if_no_other_member_has_more_or_can_be_elected() {
+    fn a_learner_forces_a_membership_only_if_no_other_member_is_ahead_or_electable() {
         let learner = report(2, Some(9), RecoveryState::Complete);
         let lost = |index| {
             let to = LogPosition { term: 1, index };
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_log_that_names_former_voters_forces_the_present_ones() {
+    fn a_replica_whose_log_lists_former_voters_forces_the_current_membership() {
         let naming = |voters: &[u64]| ReplicaReport {
             configurations: Some(vec![voters.iter().copied().map(MemberId).collect()]),
             ..report(1, Some(9), RecoveryState::Complete)

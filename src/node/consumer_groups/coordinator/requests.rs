@@ -32,6 +32,7 @@ impl Coordinator {
         self.with(id, |group| group.join(join, effects));
     }
 
+    /// Handles `SyncGroup`. An unknown group gets `UnknownMemberId`.
     pub fn sync(&mut self, id: &str, sync: SyncRequest, effects: &mut Effects) {
         let request = sync.request;
         if self.with(id, |group| group.sync(sync, effects)).is_none() {

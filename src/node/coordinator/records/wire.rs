@@ -41,6 +41,7 @@ impl Writer {
         self.0.extend_from_slice(value.as_bytes());
     }
 
+    /// Encodes `None` as length -1.
     pub fn nullable_string(&mut self, value: Option<&str>) {
         match value {
             Some(value) => self.string(value),
@@ -48,6 +49,7 @@ impl Writer {
         }
     }
 
+    /// Writes an `i32` length prefix, then the value.
     pub fn bytes(&mut self, value: &[u8]) {
         let len = i32::try_from(value.len()).expect("values are bounded when they come in");
         self.i32(len);

@@ -129,7 +129,7 @@ fn one_way_cuts_replace_the_leader_exactly_when_it_cannot_commit() {
 }
 
 #[test]
-fn a_leader_whose_first_ping_is_on_the_way_is_not_replaced() {
+fn a_leader_is_not_replaced_before_its_first_ping_arrives() {
     let peers = table(&[(1, peer(true, &[])), (3, peer(true, &[2, 3]))]);
     assert!(!view(2, &peers, 1).may_campaign());
 }
@@ -191,7 +191,7 @@ fn a_node_backs_off_once_for_an_election_in_progress() {
 }
 
 #[test]
-fn no_back_off_for_the_old_leader_or_for_an_own_campaign() {
+fn a_node_does_not_back_off_for_the_old_term_or_its_own_campaign() {
     let now = Instant::now();
     let mut campaign = opened(now);
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
@@ -242,7 +242,7 @@ fn the_campaign_backoff_resets_when_a_voter_returns() {
 }
 
 #[test]
-fn each_election_of_another_node_is_given_more_time() {
+fn the_backoff_doubles_with_each_election_of_another_node_up_to_a_limit() {
     let mut now = Instant::now();
     let mut campaign = opened(now);
     for (term, factor) in (6..).zip([1, 2, 4, 8, 8]) {
@@ -263,7 +263,7 @@ fn replica_order_breaks_ties_between_equal_logs() {
 }
 
 #[test]
-fn an_earlier_replica_that_is_late_to_notice_campaigns_first() {
+fn a_later_replica_delays_its_campaign_for_an_earlier_one_that_has_not_responded() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (2, peer(true, &[2, 3]))]);
     let mut second = opened(now);
@@ -278,7 +278,7 @@ fn an_earlier_replica_that_is_late_to_notice_campaigns_first() {
 }
 
 #[test]
-fn a_node_campaigns_without_missing_log_positions_after_the_timeout() {
+fn a_node_campaigns_after_the_timeout_even_if_peer_log_positions_are_missing() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let mut campaign = opened(now);

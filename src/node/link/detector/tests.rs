@@ -94,7 +94,7 @@ fn a_peer_that_never_pinged_is_up_until_the_ping_timeout() {
 }
 
 #[test]
-fn a_peer_on_a_busy_machine_gets_more_time() {
+fn a_timer_delay_reported_by_a_peer_extends_its_ping_timeout() {
     let mut bench = Bench::linked();
     bench.lateness = Duration::from_millis(200);
     bench.ping(&[1]);
@@ -109,7 +109,7 @@ fn a_peer_on_a_busy_machine_gets_more_time() {
 }
 
 #[test]
-fn both_nodes_use_the_same_timeout() {
+fn a_local_timer_delay_extends_the_timeout_of_later_pings_too() {
     let mut bench = Bench::linked();
     bench.now = bench.detector.next_wake + Duration::from_millis(200);
     bench.detector.wake(bench.now);
@@ -306,7 +306,7 @@ fn a_restarted_peer_is_up_after_its_hello() {
 }
 
 #[test]
-fn a_replaced_stream_does_not_unlink() {
+fn a_peer_stays_linked_when_its_inbound_stream_is_replaced() {
     let mut bench = Bench::linked();
     bench.on(PeerEvent::Accepted { boot: BOOT });
     let effects = bench.on(PeerEvent::AcceptedLost);

@@ -24,7 +24,7 @@ async fn refusal(change: impl FnOnce(&mut NodeSpec)) -> String {
 }
 
 #[tokio::test]
-async fn another_cluster_is_refused_with_both_ids() {
+async fn a_cluster_id_mismatch_is_rejected_with_both_cluster_ids() {
     let theirs = ClusterId(Uuid::from_u128(8));
     let reason = refusal(|spec| spec.cluster_id = theirs).await;
     let ours = ClusterId(Uuid::from_u128(7));
@@ -44,7 +44,7 @@ async fn a_wrong_secret_is_rejected_without_being_echoed() {
 }
 
 #[tokio::test]
-async fn a_node_behind_the_wrong_address_is_refused_with_both_ids() {
+async fn a_node_id_mismatch_is_rejected_with_both_node_ids() {
     let reason = refusal(|spec| spec.peers[0].id = NodeId(3)).await;
     assert_eq!(
         reason,

@@ -33,7 +33,7 @@ async fn a_closed_node_is_marked_down_and_its_calls_fail() {
 }
 
 #[tokio::test]
-async fn a_restarted_node_has_a_new_boot_and_is_linked_again() {
+async fn a_restarted_node_reconnects_with_a_new_boot_id() {
     let plan = Plan::new(2);
     let mut nodes = plan.start_all().await;
     let last = nodes.pop().unwrap();
@@ -90,7 +90,7 @@ async fn a_linked_peer_has_a_recent_ping() {
 }
 
 #[tokio::test]
-async fn closing_ends_every_task_and_dropping_does_too() {
+async fn closing_or_dropping_the_links_ends_all_their_tasks() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     assert!(nodes[0].call(2, Channel::Bulk, b"hi").await.is_ok());

@@ -76,7 +76,7 @@ fn grow(image: &mut MetadataImage, id: TopicId, (first, count): (usize, usize)) 
 }
 
 #[test]
-fn a_topic_grows_to_the_largest_number_that_was_requested() {
+fn a_topic_grows_to_the_largest_requested_partition_count() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 2);
     let id = orders.id;
@@ -142,7 +142,7 @@ fn producer_id_blocks_never_overlap() {
 }
 
 #[test]
-fn a_move_ends_only_with_its_newest_target_and_cannot_be_canceled_afterward() {
+fn a_reassignment_completes_only_for_its_latest_target_and_then_cannot_be_canceled() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 1);
     let (topic, partition) = (orders.id, 0);

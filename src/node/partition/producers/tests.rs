@@ -55,7 +55,7 @@ fn in_flight_batches_count_in_the_sequence_check() {
 }
 
 #[test]
-fn an_unknown_producer_begins_at_zero_unless_it_may_be_forgotten() {
+fn an_unknown_producer_must_start_at_sequence_0_unless_its_state_may_have_expired() {
     let nobody = ProducerTable::default();
     assert_eq!(check(&nobody, &key(0, 3)), Ok(SequenceCheck::Fresh));
     let late = check(&nobody, &key(77, 80));
@@ -104,7 +104,7 @@ fn a_new_epoch_fences_the_old_one_and_restarts_the_sequence() {
 }
 
 #[test]
-fn sequences_wrap() {
+fn sequence_numbers_wrap_around() {
     let producers = noted(&[(i32::MAX - 1, i32::MAX)]);
     assert_eq!(check(&producers, &key(0, 3)), Ok(SequenceCheck::Fresh));
     assert_eq!(add(i32::MAX, 1), 0);
@@ -152,7 +152,7 @@ fn a_producer_expires_a_day_after_its_last_batch() {
 }
 
 #[test]
-fn a_batch_after_a_long_stop_of_the_cluster_keeps_its_producer() {
+fn a_producer_that_writes_after_a_long_cluster_downtime_does_not_expire() {
     let mut producers = noted(&[(0, 4)]);
     producers.set_time(DAY);
     producers.note(&key(5, 9), 105);
@@ -175,7 +175,7 @@ fn a_clock_entry_is_needed_at_most_once_an_hour_and_only_if_it_changes_a_produce
 }
 
 #[test]
-fn a_table_of_an_older_version_gets_the_time_of_the_next_clock_entry() {
+fn producers_stored_without_a_timestamp_age_from_the_next_clock_entry() {
     let mut out = BytesMut::new();
     // Three times and offsets, and 32 bytes for transactions.
     let added = size_of::<i64>() * 3 + 32;
@@ -209,7 +209,7 @@ fn the_producer_table_round_trips() {
 }
 
 #[test]
-fn only_the_first_batch_after_a_loss_may_leave_a_gap() {
+fn only_the_first_batch_after_data_loss_may_skip_sequence_numbers() {
     let producers = noted(&[(0, 4), (5, 9)]);
     assert!(producers.may_have_lost_batches(&key(20, 20), 110));
     assert!(!producers.may_have_lost_batches(&key(20, 20), 105));

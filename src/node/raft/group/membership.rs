@@ -77,6 +77,7 @@ impl Members {
         }
     }
 
+    /// Whether `member` is a voter or a learner.
     pub fn contains(&self, member: MemberId) -> bool {
         self.voters.contains(&member) || self.learners.contains(&member)
     }

@@ -125,7 +125,7 @@ checks! {
 
 #[tokio::test]
 #[should_panic(expected = "a snapshot that retention did not request")]
-async fn transfer_snapshot() {
+async fn the_store_passes_the_openraft_snapshot_transfer_test() {
     Checks::transfer_snapshot(&Replicas).await.unwrap();
 }
 
@@ -183,7 +183,7 @@ async fn a_snapshot_of_a_sealed_segment_is_installed() {
 }
 
 #[tokio::test]
-async fn a_stream_has_every_entry_or_an_error() {
+async fn an_entry_stream_fails_if_part_of_its_range_is_missing() {
     let (_dir, mut store, _machine) = Replicas.build().await.unwrap();
     store.append(entries(), IOFlushed::noop()).await.unwrap();
     let read: Vec<Entry> = store

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_sort_as_numbers() {
+    fn numeric_columns_are_sorted_numerically() {
         let mut rows = rows();
         sort(&mut rows, "docs.count:desc").unwrap();
         assert_eq!(rows[0]["index"], "a");

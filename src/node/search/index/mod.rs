@@ -126,6 +126,7 @@ impl PartitionIndex {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Waits for the exclusive right to build splits of this partition.
     pub async fn lock(&self) -> IndexingGuard {
         Arc::clone(&self.building).lock_owned().await
     }

@@ -239,6 +239,7 @@ impl DiskFile {
         self.failed("read", self.file.read_exact_at(buffer, position))
     }
 
+    /// Writes all of `bytes`, unlike `pwrite`, which may write only a part.
     pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.write_all_at(&mut [IoSlice::new(bytes)], position)
     }

@@ -249,7 +249,7 @@ fn a_batch_from_a_diverged_log_is_rejected() {
 }
 
 #[test]
-fn gaps_and_older_terms_are_refused() {
+fn append_rejects_index_gaps_older_terms_and_invalid_batches() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -269,7 +269,7 @@ fn gaps_and_older_terms_are_refused() {
 }
 
 #[test]
-fn an_opaque_log_keeps_any_bytes() {
+fn an_opaque_log_stores_payloads_that_are_not_record_batches() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();

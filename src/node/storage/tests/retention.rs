@@ -204,7 +204,7 @@ fn a_purged_log_without_its_snapshot_is_reset() {
 }
 
 #[test]
-fn consumers_do_not_see_the_entry_with_a_new_log_start() {
+fn log_start_entries_are_hidden_from_consumers() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);

@@ -184,7 +184,7 @@ async fn a_transaction_is_committed_at_every_version() {
 /// A marker task ends when the node takes no appends. The coordinator may not notice such an
 /// interruption before it is over, and has to start the task again all the same.
 #[tokio::test]
-async fn a_short_interruption_loses_no_marker() {
+async fn pending_markers_are_resent_after_a_brief_loss_of_leadership() {
     let log = Arc::new(MemoryLog::default());
     log.lead(1);
     let shard = over(Arc::clone(&log));
@@ -243,7 +243,7 @@ fn an_unknown_partition_fails_its_request() {
 }
 
 #[tokio::test]
-async fn bad_requests_are_refused() {
+async fn invalid_transaction_requests_get_kafkas_error_codes() {
     let shard = leading();
     let request = |name: &str, timeout| {
         InitProducerIdRequest::default()

@@ -5,7 +5,7 @@ use ResponseError as E;
 use super::*;
 
 #[test]
-fn a_transaction_goes_through_its_states() {
+fn a_committed_transaction_moves_from_empty_to_complete_commit() {
     let mut bench = Bench::new();
     let producer = bench.session();
     assert_eq!(producer.epoch, 0);
@@ -89,7 +89,7 @@ fn retried_end_txn_requests_are_distinguished_from_new_ones() {
 }
 
 #[test]
-fn a_new_session_aborts_the_open_transaction_and_fences_its_producer() {
+fn init_producer_id_aborts_the_open_transaction_and_fences_the_old_producer() {
     let mut bench = Bench::new();
     let zombie = bench.session();
     bench.add(zombie, 0).unwrap();
@@ -154,7 +154,7 @@ fn exhaust(bench: &mut Bench) -> Producer {
 }
 
 #[test]
-fn exhausted_epochs_lead_to_a_new_id() {
+fn epoch_exhaustion_allocates_a_new_producer_id() {
     let mut bench = Bench::new();
     let last = exhaust(&mut bench);
     bench.add(last, 0).unwrap();
@@ -196,7 +196,7 @@ fn a_producer_with_its_last_epoch_can_be_fenced() {
 }
 
 #[test]
-fn partitions_are_verified() {
+fn verification_accepts_only_partitions_of_the_ongoing_transaction() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 0).unwrap();
@@ -261,7 +261,7 @@ fn an_unused_transactional_id_expires() {
 }
 
 #[test]
-fn nothing_changes_until_it_is_stored() {
+fn a_transaction_state_change_takes_effect_only_after_it_is_stored() {
     let mut bench = Bench::new();
     let init = bench.initialization(None);
     let start = |table: &mut TransactionTable, request, effects: &mut Effects| {
@@ -314,7 +314,7 @@ fn a_failed_commit_is_never_followed_by_an_abort() {
 }
 
 #[test]
-fn a_failed_removal_does_not_remove_the_next_session() {
+fn a_retried_transactional_id_expiration_does_not_remove_the_next_producer() {
     let mut bench = Bench::new();
     bench.session();
     bench.advance(limits::ID_EXPIRATION);
@@ -399,7 +399,7 @@ fn a_new_coordinator_writes_the_missing_markers() {
 }
 
 #[test]
-fn a_coordinator_that_has_lost_later_records_ends_a_commit_and_forgets_the_id() {
+fn after_log_loss_a_coordinator_completes_the_commit_and_drops_the_transactional_id() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 3).unwrap();

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_repeats_its_rounds() {
+    fn the_same_seed_generates_the_same_chaos_rounds() {
         assert_eq!(rounds(1), rounds(1));
         assert_ne!(rounds(1), rounds(2));
     }

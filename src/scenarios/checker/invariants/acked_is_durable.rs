@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_was_read_is_not_lost_from_the_middle() {
+    fn a_consumed_record_missing_before_later_records_is_a_violation() {
         let mut history = HistoryBuilder::new().send(plain(1, 10, lost())).acked(2, 1);
         for node in 1..=3 {
             let mut copy = copy(node, &[1, 2]);

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn commits_that_follow_the_records_pass() {
+    fn offset_commits_within_the_consumed_records_pass() {
         let history = history().event(committed(Some(1), 60));
         let history = history.event(commit(2, 70, CommitOutcome::Ok));
         assert_eq!(

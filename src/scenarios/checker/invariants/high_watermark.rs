@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_high_watermark_may_rise() {
+    fn an_increasing_high_watermark_passes() {
         let history = HistoryBuilder::new()
             .event(reported(10, 3))
             .event(reported(20, 3))

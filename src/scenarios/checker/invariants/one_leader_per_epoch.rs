@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_that_go_back_are_a_violation() {
+    fn a_decreasing_leader_epoch_is_a_violation() {
         let history = HistoryBuilder::new().acked(1, 0);
         assert_eq!(
             result(with_epochs(history, [2, 1])),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_names_the_leader_that_acks_and_no_other() {
+    fn metadata_that_reports_a_second_leader_for_an_epoch_is_a_violation() {
         let named = |leader, epoch| Event::Metadata(metadata(3, leader, epoch));
         let history = || HistoryBuilder::new().acked(1, 0).copies(&[1]);
         let correct = || history().event(named(1, 1)).event(named(2, 2));

@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_batch_counts_from_its_first_attempt() {
+    fn a_retried_batch_is_ordered_by_its_first_attempt() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 1 }));
         let history = history.send(idempotent(1, 30, ProduceOutcome::Ok { base: 0 }));
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_goes_back_is_a_violation() {
+    fn a_consumer_that_rewinds_its_offset_is_a_violation() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);
         let history = history
             .read(0, 100, &[(0, 1), (1, 2)])
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_skips_is_a_violation() {
+    fn a_consumer_that_skips_records_is_a_violation() {
         let history = || HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 2);
         assert_eq!(
             result(history().read(0, 100, &[(0, 1), (2, 3)])),

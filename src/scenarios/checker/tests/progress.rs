@@ -72,7 +72,7 @@ fn outage() -> HistoryBuilder {
 }
 
 #[test]
-fn a_gap_counts_at_the_start_in_the_middle_and_at_the_end_of_the_load() {
+fn an_ack_gap_at_the_start_middle_or_end_of_the_load_is_a_violation() {
     assert_eq!(result(ran(acks(&[500, 1_000]), PRODUCER, 1_500)), Passed);
     for (times, until) in [([700, 1_000], 1_000), ([100, 800], 800), ([100, 200], 900)] {
         assert_eq!(
@@ -84,7 +84,7 @@ fn a_gap_counts_at_the_start_in_the_middle_and_at_the_end_of_the_load() {
 }
 
 #[test]
-fn acks_of_other_producers_or_partitions_end_no_gap() {
+fn acks_of_other_producers_or_partitions_do_not_end_an_ack_gap() {
     for (client, partition) in [(ClientId(2), HERE), (ClientId(1), THERE)] {
         let ack = plain(7, ms(500).0, ProduceOutcome::Ok { base: 7 });
         let other = ProduceAttempt {
@@ -114,7 +114,7 @@ fn a_client_that_is_stopped_while_it_waits_does_not_pass() {
 }
 
 #[test]
-fn a_consumer_waits_only_while_there_is_a_record_for_it() {
+fn a_consumer_gap_counts_only_while_unread_records_exist() {
     let second_read_at = |at| {
         let history = acks(&[100, 5_000]).read(0, ms(150).0, &[(0, 0)]);
         let empty = Event::Read(read(1, ms(6_000).0, 2, &[]));
@@ -158,7 +158,7 @@ fn a_group_must_commit_and_only_its_last_response_may_be_lost() {
 }
 
 #[test]
-fn a_group_gets_its_session_timeout_only_for_a_lost_member() {
+fn the_gap_limit_includes_the_session_timeout_only_after_a_member_is_lost() {
     let late = |at| group([(200, CommitOutcome::Ok), (at, CommitOutcome::Ok)]);
     let member = |topic| {
         let (at, session_timeout) = (ms(250), ms(6_000));
@@ -187,7 +187,7 @@ fn a_group_gets_its_session_timeout_only_for_a_lost_member() {
 }
 
 #[test]
-fn only_the_time_without_a_majority_does_not_count() {
+fn only_time_without_a_majority_is_subtracted_from_an_ack_gap() {
     let killed = |nodes: usize, until| {
         let fault = FaultNumber(0);
         let history = outage().event(Event::FaultBegan(FaultBegan {
@@ -209,7 +209,7 @@ fn only_the_time_without_a_majority_does_not_count() {
 }
 
 #[test]
-fn an_exception_applies_to_its_clients_and_shows_its_reason() {
+fn a_gap_exception_covers_only_its_clients_and_reports_its_reason() {
     let excepted = |only| {
         let (began, ended, why) = (ms(200), ms(3_000), String::from("a reason"));
         report(outage().event(Event::GapException(GapException {
@@ -233,7 +233,7 @@ fn an_exception_applies_to_its_clients_and_shows_its_reason() {
 }
 
 #[test]
-fn delays_of_the_machine_extend_a_limit_up_to_five_seconds() {
+fn machine_stalls_extend_the_gap_limit_up_to_five_seconds() {
     let delayed = |of, at, length| {
         let (at, length) = (ms(at), ms(length));
         result(outage().event(Event::MachineDelay(MachineDelay { at, of, length })))
@@ -277,7 +277,7 @@ fn a_group_must_read_even_if_another_consumer_does() {
 }
 
 #[test]
-fn each_partition_with_records_needs_its_clients() {
+fn a_partition_without_its_required_clients_is_inconclusive() {
     let needing_producers = |history: HistoryBuilder| {
         let mut history = ran(history, PRODUCER, 100).finish();
         history.header.minimum.clients = vec![(ClientKind::PlainProducer, HERE.0)];
@@ -292,7 +292,7 @@ fn each_partition_with_records_needs_its_clients() {
 }
 
 #[test]
-fn a_consumer_is_needed_for_the_whole_load() {
+fn a_consumer_that_stops_before_the_load_ends_is_inconclusive() {
     let consumer_until = |until| {
         let history = acks(&[100, 500])
             .read(0, ms(150).0, &[(0, 0)])
@@ -308,7 +308,7 @@ fn a_consumer_is_needed_for_the_whole_load() {
 }
 
 #[test]
-fn an_interrupted_run_says_nothing_about_gaps() {
+fn gaps_in_an_interrupted_run_are_inconclusive() {
     assert_eq!(
         report_of(outage().ended(EndReason::Interrupted)).result,
         Unknown

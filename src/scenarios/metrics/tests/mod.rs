@@ -229,7 +229,7 @@ fn a_metric_without_events_is_not_measured() {
 }
 
 #[test]
-fn formation_is_from_the_first_spawn_to_the_first_formed() {
+fn formation_time_runs_from_the_first_spawn_to_the_first_formed_milestone() {
     let history = TestHistory::new().spawned(7, 2).spawned(5, 1);
     assert_eq!(history.measure().measured(Metric::Formation), None);
     let history = history
@@ -290,7 +290,7 @@ fn a_late_ack_of_the_old_leader_does_not_end_the_failover() {
 }
 
 #[test]
-fn the_end_of_the_load_is_no_gap_but_failures_at_its_end_are() {
+fn the_longest_gap_includes_trailing_failures_but_not_trailing_idle_time() {
     let gap = |history: &TestHistory| span(history.measure().measured(Metric::LongestGap));
     let history = failover().acks(&[120], 2).producing(1, 130);
     assert_eq!(gap(&history), Some((40, 90)));
@@ -350,7 +350,7 @@ fn a_cut_is_a_failover_only_if_it_separates_the_leader_from_a_majority() {
 }
 
 #[test]
-fn a_lost_quorum_is_no_failover() {
+fn quorum_loss_is_not_measured_as_a_failover() {
     let history = failover()
         .fault(101, FaultKind::Kill, &[2], &[])
         .fault(102, FaultKind::Kill, &[3], &[])
@@ -359,7 +359,7 @@ fn a_lost_quorum_is_no_failover() {
 }
 
 #[test]
-fn a_fault_that_comes_after_the_failover_does_not_undo_it() {
+fn a_later_fault_does_not_discard_a_measured_failover() {
     let second: Vec<u64> = (3..24).map(|step| step * 50).collect();
     let history = failover()
         .acks(&second, 2)

@@ -26,7 +26,7 @@ fn a_node_has_rejoined_when_it_has_caught_up_and_is_in_the_isr() {
 }
 
 #[test]
-fn a_milestone_of_the_restarted_node_ends_its_rejoin() {
+fn rejoin_time_ends_at_the_rejoined_milestone_of_the_restarted_node() {
     let other = restarted().milestone(120, REJOINED, Some(2));
     assert_eq!(other.measure().measured(Metric::Rejoin), None);
     let own = other.milestone(130, REJOINED, Some(3));
@@ -37,7 +37,7 @@ fn a_milestone_of_the_restarted_node_ends_its_rejoin() {
 }
 
 #[test]
-fn a_node_of_a_cluster_that_was_running_rejoins_too() {
+fn rejoin_time_is_also_measured_on_an_already_running_cluster() {
     let history = TestHistory::new()
         .node(1, 3, NodeChange::Ready)
         .exited(50, 3);
@@ -63,7 +63,7 @@ fn replicated_records_are_on_every_replica_and_recovered_ones_on_some() {
 }
 
 #[test]
-fn consumed_records_are_those_that_running_consumers_got() {
+fn the_consumed_metric_counts_only_reads_by_load_consumers() {
     let acked = TestHistory::new()
         .acks(&[10, 20, 30], 1)
         .replica(1, &[0, 1, 2]);

@@ -133,7 +133,7 @@ fn the_html_report_stays_bounded_with_many_runs() {
 }
 
 #[test]
-fn an_empty_report_is_no_success() {
+fn an_empty_report_is_inconclusive() {
     let empty = samples::report(Vec::new());
     assert_eq!(empty.conclusion(), Conclusion::Unknown);
     assert_balanced(&html(&empty));

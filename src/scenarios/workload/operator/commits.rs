@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_commit_and_one_for_a_deleted_topic_are_not_allowed() {
+    fn a_fetched_offset_is_rejected_if_it_is_stale_or_from_a_deleted_topic() {
         let mut commits = GroupCommits {
             sent: 3,
             acked: Some(3),

@@ -57,6 +57,7 @@ impl SharedRecorder {
 }
 
 impl TrafficRecorder {
+    /// The time since the recording started.
     pub fn now(&self) -> Duration {
         self.started.elapsed()
     }
@@ -101,6 +102,7 @@ impl TrafficRecorder {
         (number, self.connections)
     }
 
+    /// Decrements the count of open connections.
     pub fn disconnect(&mut self) {
         self.traffic.open_connections -= 1;
     }
@@ -173,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_recording_stops_growing_and_says_so() {
+    fn the_recorder_stops_at_its_size_limit_and_reports_that_it_is_full() {
         let shared = SharedRecorder::new();
         let mut recorder = shared.lock();
         recorder.connect("early");

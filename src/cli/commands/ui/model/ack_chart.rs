@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_of_a_tenth_of_a_second_marks_a_column_wherever_it_begins() {
+    fn the_chart_shows_a_100_ms_stall_at_any_column_alignment() {
         for offset in 0..2 {
             let mut chart = AckChart::default();
             let high = steady(&mut chart);
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_cluster_has_no_gaps_and_does_not_change() {
+    fn an_idle_cluster_causes_no_redraw_and_no_ack_gap() {
         let mut chart = AckChart::default();
         for _ in 0..100 {
             assert!(!chart.sample(&sample(7)));
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_topic_is_no_outage() {
+    fn deleting_a_topic_is_not_shown_as_an_outage() {
         let mut chart = AckChart::default();
         steady(&mut chart);
         let without = StatusSample {
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_sample_is_spread_over_its_time_and_loses_nothing() {
+    fn acks_of_a_late_sample_are_spread_over_the_elapsed_columns() {
         let mut chart = AckChart::default();
         chart.sample(&sample(0));
         chart.sample(&StatusSample {

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn one_key_pauses_and_resumes_another_restarts_and_starts() {
+    fn the_pause_and_restart_keys_depend_on_the_node_state() {
         let mut model = model(Ownership::Theirs);
         let mut status = cluster();
         let words = |model: &Model, key| model.node_command(key).unwrap().words();
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_is_chosen_and_the_same_key_ends_it() {
+    fn the_x_key_opens_the_scenario_menu_or_stops_the_running_scenario() {
         let mut model = model(Ownership::Theirs);
         press_char(&mut model, 'x');
         assert_eq!(press_char(&mut model, 'k'), None);
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn control_c_quits_in_every_mode_and_stops_when_pressed_again() {
+    fn ctrl_c_prompts_in_every_mode_and_a_second_press_stops_the_cluster() {
         let control_c = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
         for mode in [Mode::Normal, Mode::Help, Mode::Choosing { at: 0 }] {
             let mut model = model(Ownership::Ours);

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded() {
+    fn the_log_pane_keeps_only_the_newest_lines() {
         let mut pane = LogPane::default();
         pane.add(
             (0..KEPT + 10)

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn no_time_is_lost_between_samples_that_came_late_or_too_soon() {
+    async fn early_and_late_samples_account_for_every_sampling_interval() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut sampler = Sampler::default();

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_fit_and_the_first_ones_stay() {
+    fn the_node_table_keeps_the_most_important_columns_that_fit_the_width() {
         for width in 0..200 {
             let chosen = fitting(width);
             let used: u16 = chosen.iter().map(|column| column.width + 1).sum();

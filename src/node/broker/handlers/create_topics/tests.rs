@@ -61,7 +61,7 @@ fn encodes_at_every_version() {
 }
 
 #[test]
-fn a_created_topic_is_described() {
+fn the_create_topics_response_describes_the_new_topic() {
     let mut fixture = Fixture::new();
     let id = fixture.topic("a", 2);
     fixture.config("a", "retention.ms", "5");
@@ -99,7 +99,7 @@ fn a_count_of_minus_one_selects_the_default() {
 }
 
 #[test]
-fn names_are_checked_and_may_not_repeat() {
+fn existing_invalid_and_duplicate_topic_names_are_rejected() {
     assert_eq!(refused(topic("old")).0, 36);
     assert_eq!(refused(topic("..")).0, 17);
     let plans = plan_all(vec![topic("a"), topic("b"), topic("a")]);
@@ -136,7 +136,7 @@ fn the_partition_limit_counts_all_topics_of_a_request() {
 }
 
 #[test]
-fn configs_are_checked() {
+fn create_topics_rejects_unknown_and_invalid_configs() {
     let new = plan_one(with_config("retention.ms", Some("5"))).unwrap();
     assert_eq!(new.configs["retention.ms"], "5");
     assert_eq!(refused(with_config("retention.ms", Some("x"))).0, 40);

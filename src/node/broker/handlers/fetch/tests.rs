@@ -174,7 +174,7 @@ fn the_response_has_the_offsets_or_the_error_of_each_partition() {
 }
 
 #[test]
-fn only_a_partition_that_has_moved_names_its_leader() {
+fn a_fetch_response_has_a_leader_hint_only_for_leadership_errors() {
     let named = |error, hint: Option<LeaderHint>| {
         let response = respond::respond(16, &asks(1), vec![Err(error)], |_, _| hint.clone());
         let leader = &response.responses[0].partitions[0].current_leader;
@@ -221,7 +221,7 @@ fn a_fetch_waits_for_min_bytes_unless_a_partition_has_an_error() {
 }
 
 #[test]
-fn a_fetch_that_was_cut_by_its_size_does_not_wait_for_more() {
+fn a_fetch_truncated_by_max_bytes_does_not_wait_for_min_bytes() {
     let request = asks(1).with_min_bytes(1 << 20);
     assert!(is_complete(&request, &[Ok(found(batch(5, 1), 7))]));
     assert!(!is_complete(&request, &[Ok(found(batch(5, 2), 7))]));
@@ -285,7 +285,7 @@ fn the_fetch_wait_time_is_capped() {
 }
 
 #[test]
-fn a_response_ends_where_an_abort_marker_was_lost() {
+fn a_read_committed_response_is_truncated_at_a_lost_abort_marker() {
     use crate::node::partition::AbortedTransaction;
     use crate::protocol::records::{BatchBuilder, patch};
 

@@ -239,7 +239,7 @@ fn batches_get_the_compression_of_the_topic() {
 }
 
 #[test]
-fn a_compacted_topic_takes_no_record_without_a_key() {
+fn a_compacted_topic_rejects_records_without_a_key() {
     let mut builder = BatchBuilder::new();
     builder.push(NOW, Some(b"k"), None, &[]);
     builder.push(NOW, None, Some(b"v"), &[]);
@@ -315,7 +315,7 @@ fn a_batch_must_have_the_records_that_its_header_claims() {
 }
 
 #[test]
-fn garbage_with_a_right_checksum_is_rejected() {
+fn malformed_records_with_a_valid_checksum_are_rejected() {
     let mut garbage = batch_at(&[NOW]).to_vec();
     garbage[HEADER_LEN..].fill(0x7f);
     seal(&mut garbage);

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_new_partitions_are_verified() {
+    fn produce_verifies_only_partitions_that_are_new_to_the_transaction() {
         let lost = Err(ResponseError::NotLeaderOrFollower);
         let (mut guards, question) = take_guards(&request(&[7, 7, 7]), |_, index, producer| {
             assert_eq!(producer, 7);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn old_clients_get_errors_that_they_retry() {
+    fn transaction_errors_are_translated_for_older_produce_versions() {
         let busy = ResponseError::ConcurrentTransactions;
         assert_eq!(client_error(11, busy), ResponseError::NotEnoughReplicas);
         assert_eq!(client_error(12, busy), busy);

@@ -40,6 +40,7 @@ impl Log {
         self
     }
 
+    /// Whether `other` is a prefix of this log.
     pub(super) fn contains(self, other: Self) -> bool {
         self.common(other) == other.len
     }

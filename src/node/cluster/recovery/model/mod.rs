@@ -103,7 +103,7 @@ fn a_lost_disk_and_a_killed_leader_cost_no_acknowledged_entry() {
 
 /// Each flaw leaves out one part of the recovery rule. The checker must find a violation.
 #[test]
-fn each_flaw_of_the_recovery_rule_is_found() {
+fn the_model_checker_finds_each_planted_flaw_in_the_recovery_rule() {
     check(Some(Finvariant::GuessedEnd), 4, 0).assert_any_discovery(NOTHING_LOST);
     check(Some(Finvariant::OldAnswers), 3, 1).assert_any_discovery(NOTHING_LOST);
     check(Some(Finvariant::SyncedEnd), 3, 0).assert_any_discovery(NOTHING_LOST);

@@ -69,6 +69,7 @@ impl<const N: usize> Recovery<N> {
         Some(())
     }
 
+    /// Moves from `Refilling` to `Complete` once the log end `own` has reached the target.
     pub(super) fn check_complete(&mut self, own: End, flaw: Option<Finvariant>) {
         let Self::Refilling { until } = *self else {
             return;
@@ -79,6 +80,7 @@ impl<const N: usize> Recovery<N> {
         }
     }
 
+    /// Records a voter's first response. Returns `None` if the state did not change.
     pub(super) fn hear(&mut self, from: Node, term: Term, end: End) -> Option<()> {
         let Self::Asking(voters) = self else {
             return None;

@@ -63,7 +63,7 @@ async fn groups_without_members_are_listed_as_well() {
 }
 
 #[tokio::test]
-async fn a_list_is_filtered() {
+async fn list_groups_filters_by_state_and_type() {
     let stage = stage().await;
     for (states, types, count) in [
         (vec!["empty"], vec![], 1),
@@ -80,7 +80,7 @@ async fn a_list_is_filtered() {
 }
 
 #[tokio::test]
-async fn a_partition_that_is_loading_makes_a_list_incomplete() {
+async fn list_groups_reports_a_partition_that_is_still_loading() {
     let stage = stage().await;
     stage.lose_reads();
     let shards = vec![Arc::clone(&stage.shard)];

@@ -123,7 +123,7 @@ async fn a_refused_join_encodes_at_every_version() {
 }
 
 #[tokio::test]
-async fn a_restarted_static_member_is_answered_at_every_version_that_has_them() {
+async fn a_restarted_static_member_rejoins_at_every_version_since_5() {
     for version in versions(ApiKey::JoinGroup).filter(|version| *version >= 5) {
         let stage = Stage::leading();
         let request = join_request().with_group_instance_id(Some(text("i")));
@@ -194,7 +194,7 @@ async fn invalid_join_requests_are_rejected() {
 }
 
 #[tokio::test]
-async fn a_long_client_id_is_cut_between_characters() {
+async fn a_long_client_id_is_truncated_at_a_character_boundary() {
     let stage = Stage::leading();
     let client = ClientIdentity {
         id: &"ü".repeat(1000),
@@ -206,7 +206,7 @@ async fn a_long_client_id_is_cut_between_characters() {
 }
 
 #[tokio::test]
-async fn a_sync_is_answered_at_every_version() {
+async fn sync_group_returns_the_assignment_at_every_version() {
     for version in versions(ApiKey::SyncGroup) {
         let stage = Stage::leading();
         let member = enter(&stage, 3).await;

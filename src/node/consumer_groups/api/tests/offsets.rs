@@ -248,7 +248,7 @@ async fn null_offset_metadata_is_stored_as_empty() {
 }
 
 #[tokio::test]
-async fn a_member_of_an_unknown_group_is_refused_for_each_partition() {
+async fn a_member_commit_to_an_unknown_group_fails_for_every_partition() {
     let stage = Stage::leading();
     let request = commit_request(vec![partition(0, 1), partition(1, 1)])
         .with_member_id(text("m"))

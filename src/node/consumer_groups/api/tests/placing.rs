@@ -7,7 +7,7 @@ use crate::model::NodeId;
 use crate::node::coordinator::find::{coordinator, missing, response};
 
 #[test]
-fn a_coordinator_is_named_at_every_version() {
+fn find_coordinator_returns_the_endpoint_at_every_version() {
     for version in versions(ApiKey::FindCoordinator) {
         let found = coordinator(NodeId(2), 9192);
         let response = response(version, vec![text("g")], vec![found]);

@@ -112,7 +112,7 @@ async fn a_new_coordinator_knows_the_open_transactions() {
 }
 
 #[tokio::test]
-async fn a_later_commit_without_a_transaction_wins() {
+async fn a_later_plain_offset_commit_overrides_a_transactional_one() {
     let stage = Stage::leading();
     assert_eq!(commit(&stage, (3, request(5)), Ok(())).await, 0);
     stage.commit_one().await;

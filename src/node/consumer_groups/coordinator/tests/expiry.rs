@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn offsets_expire_when_the_group_has_been_empty_for_long() {
+fn offsets_of_an_empty_group_expire_after_the_retention_time() {
     let mut bench = Bench::new();
     bench.stable("g");
     bench.commit_to("h", "t", 0, 1);
@@ -20,7 +20,7 @@ fn offsets_expire_when_the_group_has_been_empty_for_long() {
 }
 
 #[test]
-fn a_group_outlives_its_last_offset_until_the_cleanup() {
+fn a_group_without_offsets_is_removed_only_by_the_next_expiration_pass() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 1);
     bench.store_all();

@@ -225,7 +225,7 @@ fn an_offset_is_visible_only_after_it_is_stored() {
 }
 
 #[test]
-fn an_offset_that_was_not_stored_is_not_seen() {
+fn an_offset_is_not_visible_after_its_write_fails() {
     let mut bench = Bench::new();
     let request = bench.commit_to("g", "t", 0, 5);
     bench.store(Err(ResponseError::CoordinatorNotAvailable));
@@ -268,7 +268,7 @@ fn a_reload_restores_the_stored_state() {
 }
 
 #[test]
-fn sessions_start_over_when_the_log_is_loaded() {
+fn session_timeouts_restart_when_the_coordinator_reloads() {
     let mut bench = Bench::new();
     bench.stable("g");
     bench.effects.now.at += Duration::from_mins(1);
@@ -325,7 +325,7 @@ fn deleting_a_group_also_deletes_its_in_flight_commits() {
 }
 
 #[test]
-fn a_group_whose_removal_failed_is_still_there() {
+fn a_group_keeps_its_offsets_if_its_deletion_cannot_be_stored() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 1);
     bench.store(Ok(()));

@@ -85,7 +85,7 @@ fn a_purge_spares_the_offsets_of_an_open_transaction() {
 }
 
 #[test]
-fn an_offset_without_a_topic_id_is_stored_again_with_it() {
+fn a_purge_adds_the_topic_id_to_offsets_stored_without_one() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 7);
     bench.store_all();

@@ -4,7 +4,7 @@ use super::*;
 use crate::node::consumer_groups::limits;
 
 #[test]
-fn the_first_member_leads_a_generation_at_once() {
+fn the_first_member_to_join_becomes_group_leader_at_once() {
     let mut bench = Bench::new();
     let joined = bench.join_now(newcomer("a")).unwrap();
     assert_eq!(joined.generation, 1);
@@ -17,7 +17,7 @@ fn the_first_member_leads_a_generation_at_once() {
 }
 
 #[test]
-fn a_member_gets_its_id_before_it_joins() {
+fn the_first_join_of_a_dynamic_member_gets_member_id_required() {
     let mut bench = Bench::new();
     let first = JoinRequest {
         version: 4,

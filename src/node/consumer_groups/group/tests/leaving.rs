@@ -30,7 +30,7 @@ fn a_group_is_stored_as_empty_after_its_last_member_leaves() {
 }
 
 #[test]
-fn generations_go_on_after_the_group_was_empty() {
+fn the_generation_id_keeps_increasing_after_the_group_was_empty() {
     let mut bench = Bench::stable(&["a"]);
     bench.leave("a").unwrap();
     let stored = bench.store(Ok(()));
@@ -125,7 +125,7 @@ fn an_unresponsive_new_member_is_removed() {
 }
 
 #[test]
-fn a_leader_that_dies_before_its_assignment_is_replaced() {
+fn a_group_leader_that_times_out_before_sync_group_is_replaced() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     bench.join(member("a"));

@@ -29,7 +29,7 @@ fn a_static_member_joins_without_first_getting_a_member_id() {
 }
 
 #[test]
-fn a_restarted_member_keeps_its_assignment_without_a_rebalance() {
+fn a_restarted_static_member_keeps_its_assignment_without_a_rebalance() {
     let mut bench = pair();
     let again = bench.join(static_newcomer("ib", "b2"));
     assert_eq!(bench.joined(again), None, "its new id is not stored yet");
@@ -87,7 +87,7 @@ fn a_restarted_static_leader_does_not_recompute_the_assignment() {
 }
 
 #[test]
-fn a_restarted_member_with_another_strategy_makes_a_rebalance() {
+fn a_static_member_that_restarts_with_another_strategy_triggers_a_rebalance() {
     let mut bench = Bench::new();
     bench.settle(vec![JoinRequest {
         protocols: offers(&["range", "sticky"]),
@@ -103,7 +103,7 @@ fn a_restarted_member_with_another_strategy_makes_a_rebalance() {
 }
 
 #[test]
-fn a_restart_during_a_rebalance_joins_it() {
+fn a_static_member_that_restarts_during_a_rebalance_joins_that_rebalance() {
     let mut bench = pair();
     let a = bench.join(rejoining("ia", "a"));
     let b = bench.join(static_newcomer("ib", "b2"));
@@ -126,7 +126,7 @@ fn a_pending_request_of_a_replaced_static_member_is_fenced() {
 }
 
 #[test]
-fn a_restart_that_cannot_be_stored_is_refused_and_can_be_repeated() {
+fn a_static_rejoin_that_cannot_be_stored_fails_and_can_be_retried() {
     let mut bench = pair();
     let again = bench.join(static_newcomer("ib", "b2"));
     bench.store(Err(ResponseError::CoordinatorNotAvailable));
@@ -138,7 +138,7 @@ fn a_restart_that_cannot_be_stored_is_refused_and_can_be_repeated() {
 }
 
 #[test]
-fn a_restart_waits_for_a_rebalance_that_began_while_it_was_stored() {
+fn a_static_rejoin_waits_for_a_rebalance_that_began_during_its_write() {
     let mut bench = pair();
     let b = bench.join(static_newcomer("ib", "b2"));
     let c = bench.join(newcomer("c"));

@@ -16,7 +16,7 @@ fn members_get_their_assignment_only_when_it_is_stored() {
 }
 
 #[test]
-fn a_follower_waits_for_the_leader() {
+fn sync_group_of_a_follower_waits_for_the_leaders_assignment() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     bench.join(member("a"));
@@ -126,7 +126,7 @@ fn a_sync_with_a_wrong_generation_member_or_protocol_is_rejected() {
 }
 
 #[test]
-fn a_sync_during_the_join_phase_gets_rebalance_in_progress() {
+fn sync_group_during_the_join_phase_gets_rebalance_in_progress() {
     let mut bench = Bench::stable(&["a"]);
     bench.join(newcomer("b"));
     let a = bench.sync("a", 1, &["a"]);
@@ -241,7 +241,7 @@ fn a_group_restored_from_the_log_matches_the_stored_group() {
 }
 
 #[test]
-fn members_of_a_moved_group_rejoin_into_the_next_generation() {
+fn members_rejoin_into_the_next_generation_after_a_coordinator_change() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     bench.sync("a", 1, &["a"]);

@@ -196,7 +196,7 @@ async fn a_follower_rejects_group_requests() {
 }
 
 #[tokio::test]
-async fn a_commit_is_answered_when_it_is_in_the_log() {
+async fn an_offset_commit_is_acked_only_after_it_is_in_the_log() {
     let stage = Stage::leading();
     assert_eq!(stage.offset(0).await, Ok(None));
     stage.log.set(Mode::Hold);
@@ -217,7 +217,7 @@ async fn a_commit_is_answered_when_it_is_in_the_log() {
 }
 
 #[tokio::test]
-async fn commits_that_wait_go_into_one_batch() {
+async fn queued_offset_commits_are_appended_as_one_batch() {
     let stage = Stage::leading();
     stage.log.set(Mode::Hold);
     let commits = futures::future::join_all((0..50).map(|number| stage.commit(number, 7)));
@@ -319,7 +319,7 @@ async fn regaining_leadership_reloads_the_log() {
 }
 
 #[tokio::test]
-async fn a_refused_append_can_be_repeated() {
+async fn an_offset_commit_can_be_retried_after_a_rejected_append() {
     let stage = Stage::leading();
     for (code, answer) in [
         (
@@ -346,7 +346,7 @@ async fn a_refused_append_can_be_repeated() {
 }
 
 #[tokio::test]
-async fn an_append_that_seemed_to_fail_is_found_in_the_log() {
+async fn an_offset_commit_that_timed_out_but_was_stored_becomes_visible() {
     let stage = Stage::leading();
     stage
         .log
@@ -384,7 +384,7 @@ async fn an_append_that_lands_in_another_term_is_not_answered_with_success() {
 }
 
 #[tokio::test]
-async fn a_partition_that_cannot_be_read_is_loading() {
+async fn an_unreadable_log_causes_coordinator_load_in_progress() {
     let log = Arc::new(MemoryLog::default());
     log.lead(1);
     let writer = Stage::over(Arc::clone(&log));

@@ -287,7 +287,7 @@ fn a_later_coordinator_that_has_lost_entries_can_end_a_transaction() {
 }
 
 #[test]
-fn a_restored_marker_only_counts_where_its_outcome_is_missing() {
+fn a_restored_marker_is_applied_only_if_its_outcome_is_missing() {
     let mut table = opened();
     let first = Marker {
         outcome: Some(5),

@@ -25,7 +25,7 @@ fn is_complete(fixture: &Fixture) {
 }
 
 #[test]
-fn few_records_are_indexed_in_memory_and_many_on_disk() {
+fn splits_stay_in_memory_until_enough_records_accumulate_to_seal_them() {
     let mut fixture = Fixture::new();
     fixture.push_many(3000);
     fixture.settle();

@@ -239,7 +239,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_bytes_are_found_by_their_offset(
+    fn records_of_arbitrary_bytes_are_found_by_offset(
         values in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..200), 1..8),
         key in proptest::collection::vec(any::<u8>(), 0..50),
     ) {
@@ -253,7 +253,7 @@ proptest! {
     }
 
     #[test]
-    fn any_json_is_found_by_its_offset(documents in proptest::collection::vec(json(), 1..8)) {
+    fn records_of_arbitrary_json_are_found_by_offset(documents in proptest::collection::vec(json(), 1..8)) {
         let mut fixture = Fixture::new();
         for document in &documents {
             fixture.push_record(None, Some(serde_json::json!({ "d": document }).to_string().as_bytes()), &[]);

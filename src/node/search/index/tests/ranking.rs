@@ -23,7 +23,7 @@ fn offsets(found: &PartitionHits) -> Vec<i64> {
 }
 
 #[test]
-fn the_better_match_comes_first_and_ties_are_in_order() {
+fn hits_are_ranked_by_score_and_then_by_offset() {
     let fixture = Fixture::of(&[
         "fox",
         "fox fox fox",

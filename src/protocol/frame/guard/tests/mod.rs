@@ -237,7 +237,7 @@ fn inflated(frame: &[u8], count: Count, value: u32) -> Vec<u8> {
 }
 
 #[test]
-fn every_inflated_count_is_refused() {
+fn a_count_larger_than_the_remaining_frame_is_rejected() {
     for subject in subjects() {
         let made = make(subject, Plan::Valid, 4);
         for count in &made.counts {

@@ -30,7 +30,7 @@ fn nodes_with_equal_metadata_pass() {
 }
 
 #[test]
-fn a_node_may_report_no_leader_epochs_but_no_other_leader() {
+fn a_node_may_omit_leader_epochs_but_must_agree_on_the_leader() {
     let [_, two, three] = nodes();
     let with = |leader| result([metadata(1, leader, -1), two.clone(), three.clone()]);
     assert_eq!(
@@ -173,7 +173,7 @@ fn with_earlier(change: impl FnOnce(&mut MetadataSeen)) -> InvariantResult {
 }
 
 #[test]
-fn an_earlier_response_may_be_out_of_date_but_not_impossible() {
+fn earlier_metadata_may_be_stale_but_must_be_valid() {
     let stale = with_earlier(|seen| seen.topics[0].partitions[0].isr.clear());
     assert_eq!(stale, InvariantResult::Passed);
     let changes: [fn(&mut MetadataSeen); 9] = [

@@ -114,7 +114,7 @@ async fn a_partition_separates_nodes_and_faults_combine() {
 }
 
 #[tokio::test]
-async fn ending_one_of_two_cuts_lets_no_byte_through_the_other() {
+async fn healing_one_cut_leaks_no_bytes_through_another() {
     let cluster = Cluster::new(3).await;
     let (mut one, mut two) = cluster.connected(ONE, TWO).await;
     let [stays, ends] = [TWO, THREE].map(|to| LinkFault::Cut { from: ONE, to });

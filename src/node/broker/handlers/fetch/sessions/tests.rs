@@ -131,7 +131,7 @@ fn an_unknown_session_and_a_wrong_epoch_are_refused() {
 }
 
 #[test]
-fn a_full_request_ends_the_session_that_it_names() {
+fn a_full_fetch_request_closes_its_previous_session() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     let mut last = asks(id, NO_SESSION, &[(3, 4)]);
@@ -145,7 +145,7 @@ fn a_full_request_ends_the_session_that_it_names() {
 }
 
 #[test]
-fn names_and_ids_do_not_mix_in_a_session() {
+fn a_fetch_session_cannot_mix_topic_names_and_topic_ids() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     let mut request = asks(id, 1, &[]);

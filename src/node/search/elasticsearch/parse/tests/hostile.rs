@@ -57,7 +57,7 @@ fn the_number_of_clauses_is_limited() {
 }
 
 #[test]
-fn size_is_bounded() {
+fn oversized_query_strings_parameters_and_wildcards_are_rejected() {
     let refused = line(&"a".repeat(17 << 10)).unwrap_err();
     assert!(refused.reason().contains("at most 16384 bytes"));
     assert!(Params::read(&"a".repeat(65 << 10), &["a"]).is_err());

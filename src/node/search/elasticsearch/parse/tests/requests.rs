@@ -196,7 +196,7 @@ fn the_error_for_an_invalid_request_names_the_cause() {
 }
 
 #[test]
-fn aggregations_are_bounded() {
+fn aggregation_depth_and_count_are_limited() {
     let nested = (0..9).fold(
         json!({ "m": { "max": { "field": "a" } } }),
         |inner, _| json!({ "t": { "terms": { "field": "a" }, "aggs": inner } }),

@@ -34,6 +34,8 @@ def under_kills(reason, error):
     return [Failure(reason, error, [f"{KILLS} kills"], is_race=True)]
 
 
+PROXY = "the test's proxy is bypassed, because nodes name their own ports"
+
 # By client, or by client and version.
 ACCEPTED = {
     "kcat": under_kills("kcat exits when all of its connections are down at the same moment", "brokers are down"),
@@ -50,38 +52,44 @@ ACCEPTED = {
         "out of order sequence|out of sequence",
     ),
     "sarama's tests": [
+        Failure(PROXY, "expected metadata request to fail", ["TestFuncAdminNetworkErrorClosesControllerConnection"]),
+        Failure(PROXY, "go:781: <nil>", ["TestFuncProducingIdempotentWithBrokerFailure"]),
         Failure(
-            "the test's proxy is bypassed, because nodes name their own ports",
-            "TODO1",
+            PROXY,
+            "'request-latency-in-ms.*min >= 10",
             [
-                "TestFuncAdminNetworkErrorClosesControllerConnection",
                 "TestFuncProducing",
                 "TestFuncProducingFlushing",
                 "TestFuncProducingGzip",
                 "TestFuncProducingSnappy",
                 "TestFuncProducingZstd",
-                "TestFuncProducingIdempotentWithBrokerFailure",
             ],
         ),
-        Failure("client quotas are not served", "TODO2", ["TestFuncAdminQuotas"]),
-        Failure("features cannot be changed", "TODO3", ["TestFuncAdminUpdateFeatures"]),
+        Failure("client quotas are not served", "version of API is not supported", ["TestFuncAdminQuotas"]),
+        Failure("features cannot be changed", "version of API is not supported", ["TestFuncAdminUpdateFeatures"]),
     ],
     "librdkafka's tests": [
         Failure(
             "access control lists are not served",
-            "TODO4",
+            r"failed at \S+do_test_CreateAcls|system\(.*kafka-acls\.sh",
             ["0081_admin", "0109_auto_create_topics", "0115_producer_auth", "0119_consumer_auth"],
         ),
-        Failure("it asks for segments of 10,000 bytes, and Kafka 4.1 requires 1 MiB", "TODO5", ["0077_compaction"]),
+        Failure(
+            "it asks for segments of 10,000 bytes, and Kafka 4.1 requires 1 MiB",
+            r"system\(.*--create .*segment.bytes=10000",
+            ["0077_compaction"],
+        ),
     ],
     "Kafka's tools": [
         Failure(
             "client quotas are not served",
-            "TODO6",
+            "UnsupportedVersionException",
             ["kafka-configs --alter --client-defaults --add-config consumer_byte_rate=1000000"],
         ),
         Failure(
-            "other features are versions of things that chronik-dev does not have", "TODO7", ["kafka-features describe"]
+            "other features are versions of things that chronik-dev does not have",
+            r"here:\nFeature: transaction.version .* FinalizedVersionLevel: 2 .*$",
+            ["kafka-features describe"],
         ),
     ],
 }

@@ -103,6 +103,8 @@ def librdkafka_tests(command, cluster):
     result = subprocess.run([*command("test-runner"), "-L", "-Q", "-E", "-p5"], env=variables, timeout=1800, **options)
     for name, test in json.loads(report.read_text())["tests"].items():
         detail = [line for line in (result.stdout + result.stderr).splitlines() if name in line][-30:]
+        # The row of the summary has the error. It comes last, because only the end is shown.
+        detail.sort(key=lambda line: "FAILED |" in line)
         yield name, partial(expect, "PASSED", test["state"], "\n".join(detail))
 
 

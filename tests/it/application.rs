@@ -26,6 +26,25 @@ fn run(user: &User, options: &str, script: &str) -> (i32, Value) {
 }
 
 #[test]
+fn the_verdict_is_unknown_if_no_requested_fault_took_effect() {
+    let user = User::new();
+    // Faults begin after the first ack, and no produce request follows it.
+    let script = "$0 topic create a; echo 1 | $0 produce a";
+    let (code, verdict) = run(&user, "--faults lost-responses", script);
+    assert_eq!(
+        (code, &verdict["clients"][0]["acked"]),
+        (7, &Value::from(1)),
+        "{verdict}"
+    );
+    assert!(
+        verdict["findings"]
+            .to_string()
+            .contains("no fault took effect"),
+        "{verdict}"
+    );
+}
+
+#[test]
 fn run_exits_with_the_code_of_a_failed_command_or_else_of_the_verdict() {
     let user = User::new();
     let code = |script: &str| run(&user, "--expect a.id->b.of", script).0;

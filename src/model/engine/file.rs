@@ -331,6 +331,7 @@ mod tests {
     #[test]
     fn an_engine_file_error_reports_its_line_number() {
         for (rest, line, message) in [
+            ("capabilities = ['storage']", 3, "`ready-topics`"),
             ("comand = 1", 3, "unknown field `comand`"),
             ("[files]\na = \"\"\"\nx\n{kafak}\"\"\"", 6, "{kafak}"),
             ("[files]\n'../a' = ''", 4, "file name"),

@@ -13,10 +13,9 @@ use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven
 use super::workload::RunContext;
 use crate::model::NodeId;
 use crate::scenarios::history::Event;
-use crate::supervisor::api::ActiveFault;
 use crate::supervisor::{
-    ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId, HealScope, LinkFault,
-    NodeAction, ProcessFault, Selector,
+    ActiveFault, ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId,
+    HealScope, LinkFault, NodeAction, ProcessFault, Selector,
 };
 
 pub use commands::{FaultCommands, RemoteNodes};

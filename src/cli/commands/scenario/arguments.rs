@@ -335,7 +335,14 @@ mod tests {
         assert_eq!(count("all"), (7, 0));
         assert_eq!(count("all --nodes 1"), (2, 5));
         assert_eq!(count("all --cluster dev"), (7, 0));
-        assert_eq!(count("all --extended --cluster dev"), (11, 8));
+        let extended = args("all --extended --cluster dev");
+        let chosen = extended.chosen(&plan(&extended)).unwrap();
+        let runs = |name| chosen.iter().any(|scenario| scenario.name == name);
+        assert!(runs("leader-failover") && !runs("disk-loss") && !runs("lost-responses"));
+        assert_eq!(
+            chosen.len() + extended.skipped(&plan(&extended)).len(),
+            crate::scenarios::catalog::ALL.len()
+        );
         assert_eq!(count("all --bootstrap localhost:9092"), (2, 5));
         assert_eq!(count("clean-startup --bootstrap localhost:9092"), (1, 0));
     }

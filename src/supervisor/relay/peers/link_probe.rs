@@ -143,6 +143,26 @@ mod tests {
     const SOON: Duration = Duration::from_millis(50);
 
     #[tokio::test]
+    async fn a_cut_is_not_proven_if_the_relay_reports_the_probe_and_lets_it_through() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let probe = RelayProbe {
+            edge: (NodeId(1), NodeId(2)),
+            address: listener.local_addr().unwrap(),
+            greeting: PREFACE,
+            held: broadcast::channel(1).0,
+        };
+        let effect = LinkEffect::Drop;
+        let leak = async {
+            let (mut stream, from) = listener.accept().await.unwrap();
+            stream.write_all(b"settings").await.unwrap();
+            probe.held.send(HeldConnection { from, effect }).unwrap();
+            stream
+        };
+        let (proof, _stream) = tokio::join!(probe.confirm(effect), leak);
+        assert!(matches!(proof, Err(LinkProbeError::Answered)), "{proof:?}");
+    }
+
+    #[tokio::test]
     async fn a_probe_distinguishes_timeout_refusal_and_response() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();

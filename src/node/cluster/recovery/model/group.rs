@@ -13,7 +13,7 @@
 use std::array;
 
 use super::log::{End, Log, Term};
-use super::recovery::{Finvariant, Recovery};
+use super::recovery::{Flaw, Recovery};
 
 /// The highest term that the checker explores.
 pub(super) const TERMS: Term = 2;
@@ -106,7 +106,7 @@ impl<const N: usize> Group<N> {
     }
 
     /// Applies a step. `None` if the step is not possible in this state.
-    pub(super) fn take(&mut self, step: Step, flaw: Option<Finvariant>) -> Option<()> {
+    pub(super) fn take(&mut self, step: Step, flaw: Option<Flaw>) -> Option<()> {
         match step {
             Step::Campaign(node) => self.campaign(node),
             Step::Vote { voter, candidate } => self.vote(voter, candidate, flaw),
@@ -136,7 +136,7 @@ impl<const N: usize> Group<N> {
         Some(())
     }
 
-    fn vote(&mut self, voter: Node, candidate: Node, flaw: Option<Finvariant>) -> Option<()> {
+    fn vote(&mut self, voter: Node, candidate: Node, flaw: Option<Flaw>) -> Option<()> {
         let Replica {
             term, log, role, ..
         } = self.replicas[candidate];
@@ -186,7 +186,7 @@ impl<const N: usize> Group<N> {
     }
 
     /// A replica receives and stores the next entry that the leader of `term` has sent.
-    fn append(&mut self, term: Term, to: Node, flaw: Option<Finvariant>) -> Option<()> {
+    fn append(&mut self, term: Term, to: Node, flaw: Option<Flaw>) -> Option<()> {
         let sent = self.sent[term as usize - 1];
         let replica = &mut self.replicas[to];
         let leads = matches!(replica.role, Role::Leader { .. });
@@ -232,7 +232,7 @@ impl<const N: usize> Group<N> {
 
     /// A killed leader loses the entries that it has sent but not synced. Killing another replica
     /// has the same effect as losing its messages.
-    fn kill(&mut self, node: Node, flaw: Option<Finvariant>) -> Option<()> {
+    fn kill(&mut self, node: Node, flaw: Option<Flaw>) -> Option<()> {
         self.bounds.kills = self.bounds.kills.checked_sub(1)?;
         self.stop(node)?;
         for replica in &mut self.replicas {
@@ -266,7 +266,7 @@ impl<const N: usize> Group<N> {
         })
     }
 
-    fn answer(&mut self, from: Node, to: Node, flaw: Option<Finvariant>) -> Option<()> {
+    fn answer(&mut self, from: Node, to: Node, flaw: Option<Flaw>) -> Option<()> {
         let Replica {
             term,
             log,
@@ -275,9 +275,7 @@ impl<const N: usize> Group<N> {
             ..
         } = self.replicas[from];
         let end = match role {
-            Role::Leader { acked } if flaw == Some(Finvariant::SyncedEnd) => {
-                log.up_to(acked[from]).end()
-            }
+            Role::Leader { acked } if flaw == Some(Flaw::SyncedEnd) => log.up_to(acked[from]).end(),
             _ => log.end(),
         };
         (recovery == Recovery::Complete).then_some(())?;
@@ -287,10 +285,10 @@ impl<const N: usize> Group<N> {
     }
 
     /// Sets the term and the log end to reach, once enough voters have answered.
-    fn recover(&mut self, node: Node, flaw: Option<Finvariant>) {
+    fn recover(&mut self, node: Node, flaw: Option<Flaw>) {
         let replica = &mut self.replicas[node];
         if let Some((term, end)) = replica.recovery.outcome(node) {
-            let is_new = flaw == Some(Finvariant::EmptyIsNew) && end == End::default();
+            let is_new = flaw == Some(Flaw::EmptyIsNew) && end == End::default();
             replica.term = if is_new { 0 } else { term };
             replica.recovery = Recovery::Refilling { until: end };
             replica.recovery.check_complete(replica.log.end(), flaw);

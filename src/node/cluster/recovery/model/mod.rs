@@ -10,7 +10,7 @@ mod recovery;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use group::{Bounds, Group, Role, Step, TERMS};
-use recovery::{Finvariant, Recovery};
+use recovery::{Flaw, Recovery};
 
 const ONE_LEADER: &str = "a term has one leader";
 const NOTHING_LOST: &str = "a leader has every entry that was acknowledged before its term";
@@ -18,7 +18,7 @@ const RECOVERS: &str = "a replica without a disk becomes complete";
 
 #[derive(Clone, Copy)]
 struct Voters<const N: usize> {
-    flaw: Option<Finvariant>,
+    flaw: Option<Flaw>,
     bounds: Bounds,
 }
 
@@ -80,7 +80,7 @@ fn has_recovered<const N: usize>(group: &Group<N>) -> bool {
         && replicas.all(|one| one.recovery == Recovery::Complete && one.log.contains(*acknowledged))
 }
 
-fn check(flaw: Option<Finvariant>, entries: u8, kills: u8) -> impl Checker<Voters<3>> {
+fn check(flaw: Option<Flaw>, entries: u8, kills: u8) -> impl Checker<Voters<3>> {
     let bounds = Bounds {
         entries,
         kills,
@@ -104,8 +104,8 @@ fn a_lost_disk_and_a_killed_leader_cost_no_acknowledged_entry() {
 /// Each flaw leaves out one part of the recovery rule. The checker must find a violation.
 #[test]
 fn the_model_checker_finds_each_planted_flaw_in_the_recovery_rule() {
-    check(Some(Finvariant::GuessedEnd), 4, 0).assert_any_discovery(NOTHING_LOST);
-    check(Some(Finvariant::OldAnswers), 3, 1).assert_any_discovery(NOTHING_LOST);
-    check(Some(Finvariant::SyncedEnd), 3, 0).assert_any_discovery(NOTHING_LOST);
-    check(Some(Finvariant::EmptyIsNew), 3, 0).assert_any_discovery(ONE_LEADER);
+    check(Some(Flaw::GuessedEnd), 4, 0).assert_any_discovery(NOTHING_LOST);
+    check(Some(Flaw::OldAnswers), 3, 1).assert_any_discovery(NOTHING_LOST);
+    check(Some(Flaw::SyncedEnd), 3, 0).assert_any_discovery(NOTHING_LOST);
+    check(Some(Flaw::EmptyIsNew), 3, 0).assert_any_discovery(ONE_LEADER);
 }

@@ -9,7 +9,7 @@ use crate::node::storage::LogPosition;
 
 /// A mistake in the recovery rule. The model must find each of them.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Finvariant {
+pub(super) enum Flaw {
     /// The replica does not ask the other voters. It acknowledges appends at once, and votes again
     /// when its log reaches an index that it derives from the first append.
     GuessedEnd,
@@ -53,15 +53,15 @@ impl<const N: usize> Recovery<N> {
         }
     }
 
-    pub(super) fn may_vote_for(&self, candidate: End, flaw: Option<Finvariant>) -> bool {
-        let is_guessing = flaw == Some(Finvariant::GuessedEnd) && *self != Self::Complete;
+    pub(super) fn may_vote_for(&self, candidate: End, flaw: Option<Flaw>) -> bool {
+        let is_guessing = flaw == Some(Flaw::GuessedEnd) && *self != Self::Complete;
         !is_guessing && self.state().allows_vote(position(candidate))
     }
 
     /// `None` if the replica rejects the append.
-    pub(super) fn accept_append(&mut self, sent: Log, flaw: Option<Finvariant>) -> Option<()> {
+    pub(super) fn accept_append(&mut self, sent: Log, flaw: Option<Flaw>) -> Option<()> {
         if self.state().needs_reports() {
-            (flaw == Some(Finvariant::GuessedEnd)).then_some(())?;
+            (flaw == Some(Flaw::GuessedEnd)).then_some(())?;
             // A new leader first sends entries from the middle of its log.
             let until = (0, sent.len().div_ceil(2));
             *self = Self::Refilling { until };
@@ -70,11 +70,11 @@ impl<const N: usize> Recovery<N> {
     }
 
     /// Moves from `Refilling` to `Complete` once the log end `own` has reached the target.
-    pub(super) fn check_complete(&mut self, own: End, flaw: Option<Finvariant>) {
+    pub(super) fn check_complete(&mut self, own: End, flaw: Option<Flaw>) {
         let Self::Refilling { until } = *self else {
             return;
         };
-        let by_index = flaw == Some(Finvariant::GuessedEnd) && own.1 >= until.1;
+        let by_index = flaw == Some(Flaw::GuessedEnd) && own.1 >= until.1;
         if own >= until || by_index {
             *self = Self::Complete;
         }
@@ -90,8 +90,8 @@ impl<const N: usize> Recovery<N> {
 
     /// A voter was restarted. After other voters had answered, its old process may have committed
     /// entries with acknowledgements of this replica's lost log. So all voters are asked again.
-    pub(super) fn see_restart(&mut self, flaw: Option<Finvariant>) {
-        if matches!(self, Self::Asking(_)) && flaw != Some(Finvariant::OldAnswers) {
+    pub(super) fn see_restart(&mut self, flaw: Option<Flaw>) {
+        if matches!(self, Self::Asking(_)) && flaw != Some(Flaw::OldAnswers) {
             *self = Self::start();
         }
     }

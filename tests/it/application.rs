@@ -29,19 +29,22 @@ fn run(user: &User, options: &str, script: &str) -> (i32, Value) {
 fn the_verdict_is_unknown_if_no_requested_fault_took_effect() {
     let user = User::new();
     // Faults begin after the first ack, and no produce request follows it.
-    let script = "$0 topic create a; echo 1 | $0 produce a";
-    let (code, verdict) = run(&user, "--faults lost-responses", script);
-    assert_eq!(
-        (code, &verdict["clients"][0]["acked"]),
-        (7, &Value::from(1)),
-        "{verdict}"
-    );
-    assert!(
-        verdict["findings"]
-            .to_string()
-            .contains("no fault took effect"),
-        "{verdict}"
-    );
+    let script = "$0 topic create a; echo 1 | $0 produce a
+        for _ in $(seq 600); do $0 faults --json | grep -q detail && exit; sleep 0.05; done; exit 9";
+    for fault in ["lost-responses", "leader-pause", "disk-full"] {
+        let (code, verdict) = run(&user, &format!("--faults {fault}"), script);
+        assert_eq!(
+            (code, &verdict["clients"][0]["acked"]),
+            (7, &Value::from(1)),
+            "{verdict}"
+        );
+        assert!(
+            verdict["findings"]
+                .to_string()
+                .contains("no fault took effect"),
+            "{verdict}"
+        );
+    }
 }
 
 #[test]

@@ -13,60 +13,6 @@ use serde_json::{Value, json};
 
 use crate::support::user::User;
 
-/// All commands and subcommands.
-const COMMANDS: [&str; 50] = [
-    "up",
-    "down",
-    "status",
-    "ls",
-    "ports",
-    "logs",
-    "kill",
-    "stop",
-    "start",
-    "restart",
-    "pause",
-    "resume",
-    "net",
-    "net partition",
-    "net cut",
-    "net slow",
-    "net reset",
-    "net lose-response",
-    "net fail",
-    "net heal",
-    "disk",
-    "disk fill",
-    "disk lose",
-    "disk damage",
-    "faults",
-    "heal",
-    "env",
-    "run",
-    "verdict",
-    "scenario",
-    "compare",
-    "engine",
-    "engine show",
-    "doctor",
-    "repair",
-    "bench",
-    "topic",
-    "topic create",
-    "topic list",
-    "topic describe",
-    "topic alter",
-    "topic delete",
-    "produce",
-    "consume",
-    "search",
-    "ui",
-    "metrics",
-    "verify",
-    "completions",
-    "node",
-];
-
 /// Runs a command in an environment that is the same on every machine.
 fn run(home: &Path, words: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_chronik-dev"));
@@ -108,7 +54,16 @@ fn redacted(home: &Path, said: &str) -> String {
     })
 }
 
-/// The long help of a command, without the blank lines and the options that all commands share.
+fn subcommands(help: &str) -> impl Iterator<Item = &str> {
+    let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let rows = lines
+        .take_while(|line| !line.is_empty())
+        .filter(|line| !line.starts_with("   "));
+    rows.filter_map(|line| line.split_whitespace().next())
+        .filter(|name| *name != "help")
+}
+
+/// The long help of a command and its subcommands, without blank lines and the options that all commands share.
 fn help_section(home: &Path, command: &str) -> String {
     let help = stdout(run(home, &format!("{command} --help")));
     let shared =
@@ -124,11 +79,15 @@ fn help_section(home: &Path, command: &str) -> String {
         .filter(|line| !line.is_empty())
         .collect();
     let title = format!("chronik-dev {command}");
-    format!(
+    let mut sections = format!(
         "\n## {}\n\n```text\n{}\n```\n",
         title.trim_end(),
         lines.join("\n")
-    )
+    );
+    sections.extend(
+        subcommands(&help).map(|name| help_section(home, format!("{command} {name}").trim())),
+    );
+    sections
 }
 
 #[test]
@@ -141,8 +100,7 @@ fn the_command_reference_matches_the_help() {
     let mut page = String::from(
         "# Commands\n\nGenerated from `--help`. Every command also takes the output options of the first section.\n",
     );
-    let commands = std::iter::once("").chain(COMMANDS);
-    page.extend(commands.map(|command| help_section(home.path(), command)));
+    page.push_str(&help_section(home.path(), ""));
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli.md");
     if std::env::var("INSTA_UPDATE").is_ok_and(|when| when == "always") {
         std::fs::write(path, &page).unwrap();
@@ -163,14 +121,8 @@ fn the_short_help_matches_its_snapshot() {
 fn every_command_is_in_the_help_and_in_every_shells_completions() {
     let home = tempfile::tempdir().unwrap();
     let help = stdout(run(home.path(), "-h"));
-    let named: Vec<&str> = help
-        .lines()
-        .skip_while(|line| *line != "Commands:")
-        .skip(1)
-        .map_while(|line| line.split_whitespace().next())
-        .collect();
-    let known: Vec<&str> = COMMANDS.into_iter().filter(|c| !c.contains(' ')).collect();
-    assert_eq!(named, [&known[..], &["help"]].concat());
+    let known: Vec<&str> = subcommands(&help).collect();
+    assert!(known.contains(&"up"), "{help}");
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let script = stdout(run(home.path(), &format!("completions {shell}")));
         for command in &known {

@@ -353,6 +353,8 @@ impl Application<'_> {
             ClusterEvent::NodeExited { unasked: true, .. } => self.printer.warn(text()),
             ClusterEvent::NodeExited { .. }
             | ClusterEvent::NodeSpawned { .. }
+            | ClusterEvent::NodePaused { .. }
+            | ClusterEvent::NodeResumed { .. }
             | ClusterEvent::FaultsChanged { .. }
                 if !self.args.faults.is_empty() =>
             {

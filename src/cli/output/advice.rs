@@ -33,7 +33,7 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             format!("chronik-dev up --cluster {cluster} creates it"),
         ],
         Problem::NotRunning => vec![format!("chronik-dev up --cluster {cluster}")],
-        Problem::Locked(directory) => vec![format!(
+        Problem::OtherVersion => vec![format!("{}, then {} restarts the cluster with this version", command("down"), command("up"))], Problem::Locked(directory) => vec![format!(
             "`fuser {}` shows the process that holds the lock; stop that process",
             directory.display()
         )],

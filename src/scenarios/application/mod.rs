@@ -18,8 +18,8 @@ use tokio::time::Instant;
 
 use super::ScenarioError;
 use crate::model::ClusterSpec;
-use crate::supervisor::traffic::Traffic;
-use crate::supervisor::{ClusterHandle, register_profiles};
+use crate::supervisor::traffic::{FaultPeriod, Traffic};
+use crate::supervisor::{ClusterHandle, DiskFault, Fault, register_profiles};
 use report::{ApplicationReport, ClientSummary, Finding, FindingKind, Severity, moment, several};
 use rule::Rule;
 use topics::{TopicReader, Topics};
@@ -130,9 +130,34 @@ fn missing_evidence(traffic: &Traffic, options: &VerdictOptions) -> Vec<Finding>
             finding(FindingKind::NoTraffic, message)
                 .detail("does the application connect to $KAFKA_BOOTSTRAP_SERVERS?"),
         );
-    } else if options.needs_faults && traffic.faults.is_empty() {
-        let message = String::from("no fault took effect before the command ended");
+    } else if options.needs_faults
+        && !traffic
+            .faults
+            .iter()
+            .any(|period| has_met_traffic(period, traffic))
+    {
+        let message =
+            String::from("no fault took effect while the application produced or consumed");
         findings.push(finding(FindingKind::NoFault, message));
     }
     findings
+}
+
+/// Whether a fault can have affected the application. A request that a fault holds up may end after it.
+fn has_met_traffic(period: &FaultPeriod, traffic: &Traffic) -> bool {
+    let mut batches = traffic
+        .batches
+        .iter()
+        .filter(|batch| batch.ended >= period.began);
+    match period.fault {
+        // These are recorded only when they hit.
+        Fault::Client(_) | Fault::ApplicationKill => true,
+        // A full disk affects only the writes that it rejects.
+        Fault::Disk(_, DiskFault::Full) => batches.any(|batch| batch.acked().is_none()),
+        Fault::Process(..) | Fault::Link(_) | Fault::Disk(..) => {
+            let mut fetches = traffic.fetches.iter();
+            batches.next().is_some()
+                || fetches.any(|fetch| fetch.at >= period.began && fetch.records > 0)
+        }
+    }
 }

@@ -296,7 +296,11 @@ fn hits(fault: &RecordedFault, node: NodeId) -> bool {
         FaultKind::Cut | FaultKind::Slow if began.nodes.is_empty() => {
             has_most_edges(&began.edges, node)
         }
-        _ => began.nodes.contains(&node),
+        FaultKind::Pause
+        | FaultKind::Cut
+        | FaultKind::Slow
+        | FaultKind::DiskFull
+        | FaultKind::Client => began.nodes.contains(&node),
     }
 }
 

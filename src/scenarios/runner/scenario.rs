@@ -103,10 +103,15 @@ impl Scenario {
             (Target::Foreign(_, Some(commands)), _) => commands.lacks(*kind),
             (_, FaultKind::Cut | FaultKind::Slow) => plan.engine.why_no_relays(),
             (_, FaultKind::Client) => Need::NewCluster.obstacle(plan),
-            (_, FaultKind::DiskFull | FaultKind::DiskLoss | FaultKind::DiskDamage) => {
-                Need::Engine(Capability::Storage).obstacle(plan)
-            }
-            _ => None,
+            (
+                _,
+                FaultKind::DiskFull
+                | FaultKind::DiskLoss
+                | FaultKind::DiskDamage
+                | FaultKind::PowerLoss,
+            ) => Need::Engine(Capability::Storage).obstacle(plan),
+
+            (_, FaultKind::Kill | FaultKind::Stop | FaultKind::Pause) => None,
         };
         let unmet = self.needs.iter().find_map(|need| need.obstacle(plan));
         unmet.or_else(|| self.faults.iter().find_map(unavailable))

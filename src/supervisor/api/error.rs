@@ -58,6 +58,8 @@ impl ControlErrorCode {
 /// A problem that a user can solve. `cli/output/advice.rs` says how.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Problem {
+    /// The supervisor does not understand the caller, or the reverse.
+    OtherVersion,
     NoCluster,
     NotRunning,
     /// Another process holds the lock of this directory.

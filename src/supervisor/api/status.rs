@@ -243,6 +243,11 @@ impl NodeView {
 
     /// The error for a node that has exited after it was started again.
     pub fn start_error(&self, cluster: &str) -> ControlError {
+        if !self.died {
+            let message = format!("another command stopped {} before it was ready", self.name);
+            return ControlError::new(ControlErrorCode::NotReady, message)
+                .with_problem(cluster, Problem::OtherFaults);
+        }
         let exit = self.exit.as_deref().unwrap_or("unknown");
         let message = format!("{} exited while starting: {exit}", self.name);
         let error = ControlError::new(ControlErrorCode::NodeDied, message);

@@ -26,7 +26,7 @@ use crate::ports::ACCEPT_PAUSE;
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
     ClusterName, ClusterState, ClusterStatus, ControlError, ControlErrorCode, HealScope, NodeState,
-    Request, Response,
+    Problem, Request, Response,
 };
 use crate::supervisor::probe;
 use crate::supervisor::process::lines::Lines;
@@ -175,7 +175,8 @@ impl Client {
                 }
                 Err(error) => {
                     let message = format!("invalid request: {error}");
-                    let error = ControlError::new(ControlErrorCode::Usage, message);
+                    let error = ControlError::new(ControlErrorCode::Usage, message)
+                        .with_problem(&self.context.current().cluster, Problem::OtherVersion);
                     self.respond::<()>(Err(error)).await
                 }
             };

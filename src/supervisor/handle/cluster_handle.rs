@@ -365,8 +365,10 @@ impl ClusterHandle {
         let Ok(Some(line)) = line else {
             return Err(not_running(&self.name).fact("its supervisor has just exited"));
         };
-        let response: Response<T> = serde_json::from_str(&line)
-            .map_err(|_| silent("its supervisor may be another version of chronik-dev"))?;
+        let response: Response<T> = serde_json::from_str(&line).map_err(|_| {
+            silent("its supervisor may be another version of chronik-dev")
+                .with_problem(self.name.as_str(), Problem::OtherVersion)
+        })?;
         let Response {
             cluster, directory, ..
         } = &response;

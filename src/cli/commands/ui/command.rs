@@ -26,7 +26,7 @@ impl DashboardCommand {
                 let others: Vec<String> = others.iter().map(|other| other.0.to_string()).collect();
                 format!("net partition {} {}", node.0, others.join(","))
             }
-            Self::Heal => String::from("net heal"),
+            Self::Heal => String::from("heal"),
             Self::Run(scenario) => format!("scenario {}", scenario.name),
         }
     }
@@ -59,7 +59,7 @@ mod tests {
             (&kill, "dev", "chronik-dev kill 2"),
             (&kill, "orders", "chronik-dev kill 2 --cluster orders"),
             (&isolate, "dev", "chronik-dev net partition 2 1,3"),
-            (&DashboardCommand::Heal, "dev", "chronik-dev net heal"),
+            (&DashboardCommand::Heal, "dev", "chronik-dev heal"),
             (
                 &scenario,
                 "dev",

@@ -24,7 +24,7 @@ use view::Theme;
 #[command(
     after_help = "Example:\n  chronik-dev ui",
     after_long_help = "\
-Keys stop, kill, pause, restart and isolate the selected node, heal the links and run a scenario.
+Keys stop, kill, pause, restart and isolate the selected node, end all faults and run a scenario.
 The last lines show the equivalent commands. The chart of acks counts the committed records of all
 clients. `q` quits, and the cluster keeps running.
 

@@ -292,3 +292,9 @@ fn a_node_campaigns_after_the_timeout_even_if_peer_log_positions_are_missing() {
     );
     assert!(campaign.due(now + POSITION_TIMEOUT));
 }
+
+#[test]
+fn jitter_lengthens_the_pause_after_a_campaign() {
+    let now = Instant::now();
+    assert_eq!(opened(now).count_attempt(1, now, 1.0), RETRY * 2);
+}

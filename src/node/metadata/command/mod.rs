@@ -123,7 +123,7 @@ impl Command {
                 partition,
                 node,
             } => change_partition(image, topic, partition, |partition| {
-                partition.initializer = node
+                partition.initializer = node;
             }),
             Self::Move {
                 topic,

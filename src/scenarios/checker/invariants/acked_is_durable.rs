@@ -188,8 +188,8 @@ mod tests {
     };
     use crate::scenarios::checker::{Invariant, check_history};
     use crate::scenarios::history::{
-        Event, LogEnd, Micros, ProduceOutcome, ReadAnswer, ReplicaRead, TopicPartition, ValueId,
-        ValuesFromOffset,
+        Event, FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, LogEnd, Micros,
+        ProduceOutcome, ReadAnswer, ReplicaRead, TopicPartition, ValueId, ValuesFromOffset,
     };
 
     fn result(history: HistoryBuilder) -> InvariantResult {
@@ -417,5 +417,44 @@ mod tests {
         for event in [Event::Read(skipping), Event::Replica(replica)] {
             assert_eq!(result(history().event(event)), InvariantResult::Failed);
         }
+    }
+
+    #[test]
+    fn an_ack_while_a_majority_of_replicas_is_down_is_a_violation() {
+        let with_killed = |nodes| {
+            let (at, fault, proof) = (Micros(1), FaultNumber(1), String::new());
+            let began = FaultBegan {
+                at,
+                fault,
+                kind: FaultKind::Kill,
+                nodes,
+                edges: Vec::new(),
+            };
+            let ended = FaultEnded {
+                at: Micros(100),
+                fault,
+            };
+            let history = HistoryBuilder::new()
+                .event(Event::FaultBegan(began))
+                .event(Event::FaultProven(FaultProven { at, fault, proof }))
+                .acked(1, 0)
+                .event(Event::FaultEnded(ended));
+            result(history.copies(&[1]))
+        };
+        assert_eq!(with_killed(vec![NodeId(2)]), InvariantResult::Passed);
+        assert_eq!(
+            with_killed(vec![NodeId(2), NodeId(3)]),
+            InvariantResult::Failed
+        );
+    }
+
+    #[test]
+    fn the_violation_for_a_lost_record_has_its_offset() {
+        let history = HistoryBuilder::new()
+            .acked(1, 0)
+            .acked(2, 1)
+            .send(plain(3, 30, lost()))
+            .copies(&[1, 3]);
+        assert_eq!(history.violation(Invariant::AckedIsDurable).offset, Some(1));
     }
 }

@@ -334,4 +334,18 @@ mod tests {
         assert_eq!(returned(CommitOutcome::Ok, 60), InvariantResult::Failed);
         assert_eq!(returned(refused(), 80), InvariantResult::Failed);
     }
+
+    #[test]
+    fn the_violation_for_an_unexplained_offset_says_whether_its_commit_was_rejected() {
+        let text = |history: HistoryBuilder| {
+            history
+                .event(committed(Some(2), 90))
+                .violation(Invariant::CommittedOffsets)
+                .what
+        };
+        assert!(text(history()).ends_with("no member had done that"));
+        assert!(
+            text(history().event(commit(2, 60, refused()))).ends_with("that commit was rejected")
+        );
+    }
 }

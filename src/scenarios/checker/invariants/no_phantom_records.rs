@@ -195,4 +195,12 @@ mod tests {
         let retry = plain(1, 30, ProduceOutcome::Ok { base: 0 });
         assert_eq!(result(history.send(retry)), InvariantResult::Failed);
     }
+
+    #[test]
+    fn the_violation_for_a_rejected_value_says_that_it_was_rejected() {
+        let rejected = plain(1, 10, ProduceOutcome::Failed { code: 29 });
+        let history = HistoryBuilder::new().send(rejected).copies(&[1]);
+        let text = history.violation(Invariant::NoPhantomRecords).what;
+        assert!(text.contains("which was rejected"), "{text}");
+    }
 }

@@ -281,4 +281,11 @@ mod tests {
         assert_eq!(with_epochs([1, 1]), InvariantResult::Passed);
         assert_eq!(with_epochs([1, 2]), InvariantResult::Failed);
     }
+
+    #[test]
+    fn an_ack_at_the_end_offset_of_the_final_log_belongs_to_no_epoch() {
+        let history = HistoryBuilder::new().acked(1, 0);
+        let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
+        assert_eq!(result(history.copies(&[1])), InvariantResult::Passed);
+    }
 }

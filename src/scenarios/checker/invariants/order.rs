@@ -439,4 +439,18 @@ mod tests {
             [InvariantResult::Failed; 3]
         );
     }
+
+    #[test]
+    fn the_violation_for_a_consumer_that_goes_back_names_both_offsets() {
+        let history = HistoryBuilder::new()
+            .acked(1, 0)
+            .acked(2, 1)
+            .read(0, 100, &[(0, 1), (1, 2)])
+            .read(2, 120, &[(0, 1)]);
+        let text = history.violation(Invariant::Order).what;
+        assert!(
+            text.ends_with("reads offset 0 of t-0 after offset 1"),
+            "{text}"
+        );
+    }
 }

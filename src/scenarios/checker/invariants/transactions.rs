@@ -444,4 +444,14 @@ mod tests {
             "{evidence:#?}"
         );
     }
+
+    #[test]
+    fn the_violation_for_a_write_of_a_fenced_producer_has_its_offset() {
+        let history = transact(first(unknown()), (2, 2, 210), unknown());
+        let history = transact(history, (1, 4, 250), unknown()).copies(&[0, 1, 2, 3, 4, 5]);
+        assert_eq!(
+            history.violation(Invariant::FencedProducers).offset,
+            Some(4)
+        );
+    }
 }

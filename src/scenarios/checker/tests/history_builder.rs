@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::model::NodeId;
 use crate::scenarios::Invariant;
 use crate::scenarios::checker::check_history;
-use crate::scenarios::checker::findings::InvariantResult;
+use crate::scenarios::checker::findings::{InvariantResult, Violation};
 use crate::scenarios::history::{
     AssignmentId, BatchIdentity, ClientId, Commit, CommitOutcome, CommittedOffset, EndReason,
     Event, Expectation, ExpectationResult, Header, Healed, History, InapplicableInvariant,
@@ -122,6 +122,11 @@ impl HistoryBuilder {
             "a failed invariant has a violation"
         );
         verdict.result
+    }
+
+    /// Ends the history and returns the first violation of one invariant.
+    pub fn violation(self, invariant: Invariant) -> Violation {
+        check_history(&self.finish()).invariant(invariant).anomalies[0].clone()
     }
 
     /// Ends the history normally.

@@ -374,3 +374,53 @@ fn a_consumer_of_one_replica_is_excused_only_while_that_node_is_down() {
     assert_eq!(starving_with_a_kill_of(NODES[0], (4_100, 7_000)), Failed);
     assert_eq!(starving_with_a_kill_of(NODES[1], (6_000, 7_000)), Failed);
 }
+
+/// Whether the checker reports that the load ran without a kind of client that the scenario needs.
+fn lacks(history: HistoryBuilder, kind: ClientKind) -> bool {
+    let mut history = history.finish();
+    history.header.minimum.clients = vec![(kind, 0)];
+    format!("{:?}", report_of(history)).contains(&format!("has no {kind}"))
+}
+
+#[test]
+fn a_retry_after_the_stop_of_a_producer_does_not_count_as_load_without_a_producer() {
+    assert!(!lacks(
+        ran(acks(&[100, 300]), PRODUCER, 200),
+        ClientKind::PlainProducer
+    ));
+}
+
+#[test]
+fn each_replica_needs_its_own_read_committed_consumer() {
+    let on = |nodes: &[NodeId]| {
+        nodes.iter().fold(acks(&[100]), |history, node| {
+            ran(history, LoadClient::ReadCommitted(*node), 200)
+        })
+    };
+    assert!(!lacks(on(&NODES), ClientKind::ReadCommitted));
+    assert!(lacks(on(&NODES[1..]), ClientKind::ReadCommitted));
+}
+
+#[test]
+fn a_consumer_that_never_receives_the_first_acked_record_is_a_violation() {
+    let history = acks(&[100, 200]).read(1, ms(250).0, &[(1, 1)]);
+    assert_eq!(result(ran(history, CONSUMER, 300)), Failed);
+}
+
+#[test]
+fn a_member_that_was_lost_before_the_load_extends_only_the_first_gap_of_its_group() {
+    let with_reads_at = |first, second| {
+        let member = MemberLost {
+            at: ms(0),
+            topic: 0,
+            session_timeout: ms(6_000),
+        };
+        let history = acks(&[10_000, 20_000])
+            .event(Event::MemberLost(member))
+            .event(group_read(0, ms(first).0, &[(0, 0)]))
+            .event(group_read(1, ms(second).0, &[(1, 1)]));
+        result(ran(history, LoadClient::GroupReads, 30_000))
+    };
+    assert_eq!(with_reads_at(15_000, 20_100), Passed);
+    assert_eq!(with_reads_at(10_100, 25_000), Failed);
+}

@@ -65,8 +65,8 @@ async fn request(name: &ClusterName, command: &DashboardCommand) -> Result<Strin
             Ok(text)
         }
         DashboardCommand::Heal => {
-            handle.heal(HealScope::Network).await?;
-            Ok(String::from("all links are healed"))
+            handle.heal(HealScope::All).await?;
+            Ok(String::from("all faults have ended"))
         }
         DashboardCommand::Run(_) => unreachable!("`run_scenario` runs scenarios"),
     }

@@ -152,7 +152,13 @@ pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     ])
     .areas(inner);
     table(model, theme, frame, rows);
-    let lines = wrong(status).into_iter().map(|(tone, text)| {
+    let (mut problems, shown) = (wrong(status), usize::from(below.height));
+    let hidden = problems.len().saturating_sub(shown);
+    problems.truncate(shown);
+    if let Some((_, last)) = problems.last_mut().filter(|_| hidden > 0) {
+        *last = format!("[{hidden} more] {last}");
+    }
+    let lines = problems.into_iter().map(|(tone, text)| {
         let text = format!("  {text}");
         Line::from(theme.span(tone, text))
     });

@@ -19,7 +19,7 @@ const HELP: [(&str, &str); 17] = [
     ("p", "pause it, or resume it: SIGSTOP, SIGCONT"),
     ("r", "restart it, or start it if it is down"),
     ("i", "isolate it: no traffic to or from the others"),
-    ("h", "heal all links"),
+    ("h", "end all faults"),
     (
         "x",
         "run a scenario on this cluster, or stop the running one",

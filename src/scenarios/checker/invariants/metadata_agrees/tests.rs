@@ -202,3 +202,11 @@ fn a_broker_that_only_one_node_lists_is_a_violation() {
     seen[1].brokers.push(NodeId(9));
     assert_eq!(result(seen), InvariantResult::Failed);
 }
+
+#[test]
+fn the_description_of_a_topic_has_an_error_code_only_if_it_is_not_zero() {
+    let mut topic = metadata(1, 2, 4).topics.remove(0);
+    assert_eq!(super::show(&topic).get("t"), None);
+    topic.error = 5;
+    assert_eq!(super::show(&topic)["t"], "error 5");
+}

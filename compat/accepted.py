@@ -71,7 +71,7 @@ ACCEPTED = {
     "librdkafka's tests": [
         Failure(
             "access control lists are not served",
-            r"failed at \S+do_test_CreateAcls|system\(.*kafka-acls\.sh",
+            r"failed at \S+do_test_CreateAcls|system\(.*kafka-acls\.sh|kafka-acls\.sh.*\n.*\n.*TEST FAILURE",
             ["0081_admin", "0109_auto_create_topics", "0115_producer_auth", "0119_consumer_auth"],
         ),
         Failure(

@@ -80,22 +80,38 @@ async fn assert_no_loss(cuts: u64) {
     let seed = rand::random();
     print_line(&format!("seed of the power losses: {seed}"));
     let orders = lose_power(&cluster, seed, cuts).await;
-    for node in NODES {
-        let log = cluster.log(node);
-        let damage = log.lines().find(|line| line.contains("damaged log"));
-        assert_eq!(damage, None, "seed {seed}: {node} lost synced data");
-    }
+    assert_eq!(damaged_log(&cluster), None, "seed {seed}");
     orders.judge().await;
 }
 
-/// Proves that the power loss test fails if the code skips a sync.
+/// The first line in which a node reports that synced data is missing.
+fn damaged_log(cluster: &Cluster) -> Option<String> {
+    let logs = NODES.map(|node| cluster.log(node)).concat();
+    logs.lines()
+        .find(|line| line.contains("damaged log"))
+        .map(String::from)
+}
+
+/// Proves that the power loss test fails if the code skips a sync. A node detects a hole in its log, and may then
+/// never become ready. A lost tail shows only in the records.
 #[cfg(feature = "planted-bugs")]
 #[tokio::test]
-async fn a_skipped_sync_loses_acked_records() {
+async fn a_skipped_sync_damages_a_log_or_loses_acked_records() {
+    use chronik_dev::model::Invariant;
+
     let cluster = with_ledgers("forget wal\n").await;
-    let report = lose_power(&cluster, 1, CUTS / 10).await.check().await;
-    let is_lost = report
-        .violations()
-        .any(|violation| violation.invariant == chronik_dev::model::Invariant::AckedIsDurable);
-    assert!(is_lost, "{report:#?}");
+    let damage = async {
+        let mut polls = tokio::time::interval(AROUND);
+        while damaged_log(&cluster).is_none() {
+            polls.tick().await;
+        }
+    };
+    let loss = async {
+        let report = lose_power(&cluster, 1, CUTS / 10).await.check().await;
+        let is_lost = report
+            .violations()
+            .any(|violation| violation.invariant == Invariant::AckedIsDurable);
+        assert!(is_lost, "{report:#?}");
+    };
+    futures::future::select(Box::pin(damage), Box::pin(loss)).await;
 }

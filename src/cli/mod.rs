@@ -22,6 +22,7 @@ use self::output::{environment, render};
 use crate::supervisor::{reset_inherited_signals, run_as_init};
 use arguments::Arguments;
 
+/// Runs the command in this process's arguments and returns its exit code; 70 after a panic.
 pub fn main() -> ExitCode {
     let exit = catch_unwind(AssertUnwindSafe(execute)).unwrap_or(Exit::Bug.code());
     ExitCode::from(exit)

@@ -38,21 +38,25 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// The error for a connection to `addr` that could not be established.
     pub fn refused(addr: SocketAddr, source: io::Error) -> Self {
         let source = Arc::new(source);
         Self::Refused { addr, source }
     }
 
+    /// The error for a connection to `addr` that has ended.
     pub fn closed(addr: SocketAddr, why: &str) -> Self {
         let why = why.into();
         Self::Closed { addr, why }
     }
 
+    /// The error for an invalid response from the broker at `addr`.
     pub fn malformed(addr: SocketAddr, why: impl fmt::Display) -> Self {
         let why = why.to_string().into();
         Self::Malformed { addr, why }
     }
 
+    /// The error for a request that cannot be encoded, so that a retry does not help.
     pub fn unsendable(why: impl fmt::Display) -> Self {
         let why = why.to_string().into();
         Self::Unsendable { why }
@@ -157,7 +161,7 @@ impl CallError {
         }
     }
 
-    /// The broker's error code, if the broker responded.
+    /// The Kafka error code that the broker returned; `None` for a client-side error such as a timeout.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Client(_) => None,

@@ -79,6 +79,7 @@ pub struct FakeCluster {
 }
 
 impl FakeCluster {
+    /// Starts in-process fake brokers with the ids 1 to `brokers`, on free loopback ports.
     pub async fn start(brokers: i32) -> Self {
         let mut cluster = Self {
             state: Shared::default(),
@@ -110,12 +111,14 @@ impl FakeCluster {
         create(&mut self.state(), name, partitions);
     }
 
+    /// Makes broker `to` the partition's leader, and increments the leader epoch.
     pub fn move_leader(&self, topic: &str, partition: usize, to: i32) {
         let mut state = self.state();
         let partition = &mut state.topics.get_mut(topic).unwrap()[partition];
         (partition.leader, partition.epoch) = (to, partition.epoch + 1);
     }
 
+    /// Makes the next Produce requests for the partition fail without appending, each with the next of `codes`.
     pub fn refuse(&self, topic: &str, partition: usize, codes: &[i16]) {
         let mut state = self.state();
         state.topics.get_mut(topic).unwrap()[partition]
@@ -123,6 +126,7 @@ impl FakeCluster {
             .extend(codes);
     }
 
+    /// Makes the next ListOffsets requests for the partition fail, each with the next of `codes`.
     pub fn refuse_offsets(&self, topic: &str, partition: usize, codes: &[i16]) {
         let mut state = self.state();
         state.topics.get_mut(topic).unwrap()[partition]
@@ -152,11 +156,13 @@ impl FakeCluster {
         }
     }
 
+    /// Makes the next Produce request for the partition append its batch, but return the error `code`.
     pub fn append_and_refuse(&self, topic: &str, partition: usize, code: i16) {
         let mut state = self.state();
         state.topics.get_mut(topic).unwrap()[partition].append_and_refuse = Some(code);
     }
 
+    /// Stops a broker and closes its sockets. Panics if it is not running.
     pub async fn kill(&mut self, broker: i32) {
         self.brokers.remove(&broker).unwrap().shutdown().await;
     }

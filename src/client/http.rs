@@ -124,7 +124,7 @@ pub struct HttpConnection {
 }
 
 impl HttpConnection {
-    /// Fails if the connection is refused or times out.
+    /// Opens a reusable HTTP connection. Fails if the connection is refused or times out.
     pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, HttpError> {
         let (sender, connection) = within(addr, timeout, connect(addr)).await?;
         let mut driver = JoinSet::new();

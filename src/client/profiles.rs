@@ -56,7 +56,7 @@ pub fn set_observer(addr: SocketAddr, observer: Arc<dyn ResponseObserver>) {
     observers.insert(addr, observer);
 }
 
-/// `None` unless [`set_observer`] was called for this address.
+/// The observer of responses from `addr`; `None` unless [`set_observer`] was called for this address.
 pub(super) fn observer(addr: SocketAddr) -> Option<Arc<dyn ResponseObserver>> {
     let observers = OBSERVERS.read().unwrap_or_else(PoisonError::into_inner);
     observers.get(&addr).cloned()

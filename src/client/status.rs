@@ -30,7 +30,8 @@ pub enum StatusConnection {
 }
 
 impl StatusConnection {
-    /// `None` if the node does not accept the connection. `timeout` applies to each request, too.
+    /// Connects to a local node to poll its status. `None` if connecting fails or exceeds `timeout`, which also
+    /// applies to each later request.
     pub async fn open(port: StatusPort, timeout: Duration) -> Option<Self> {
         let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         Some(match port {
@@ -44,7 +45,7 @@ impl StatusConnection {
         })
     }
 
-    /// `None` if the node does not answer.
+    /// Requests the node's current status. `None` if the request fails or the response is invalid.
     pub async fn get(&mut self, node: NodeId) -> Option<NodeStatus> {
         match self {
             Self::Http(connection, timeout) => {

@@ -43,7 +43,8 @@ pub fn init_request(id: &TransactionalId, timeout: Duration) -> InitProducerIdRe
 }
 
 impl TransactionalProducer {
-    /// Adds partitions of one topic to the transaction. Only for the classic protocol.
+    /// Builds the request that adds partitions `0..partitions` of a topic to the transaction. Only for the
+    /// protocol before KIP-890.
     pub fn add_partitions(&self, topic: &str, partitions: u32) -> AddPartitionsToTxnRequest {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(topic))
@@ -55,7 +56,7 @@ impl TransactionalProducer {
             .with_v3_and_below_topics(vec![topic])
     }
 
-    /// Adds the offsets of a group to the transaction. Only for the classic protocol.
+    /// Builds the request that adds a group's offsets to the transaction. Only for the protocol before KIP-890.
     pub fn add_group(&self, group: &str) -> AddOffsetsToTxnRequest {
         AddOffsetsToTxnRequest::default()
             .with_transactional_id(self.id.clone())
@@ -69,8 +70,8 @@ impl TransactionalProducer {
         self.versioned(request.with_transactional_id(Some(self.id.clone())), 12)
     }
 
-    /// Commits the next offset to read of one partition with the transaction. The group must have no
-    /// members.
+    /// Builds the request that commits a partition's next offset to read as part of the transaction. The group
+    /// must have no members.
     pub fn commit_offset(
         &self,
         group: &str,

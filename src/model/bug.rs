@@ -135,6 +135,7 @@ pub enum Bug {
 }
 
 impl Bug {
+    /// The name by which users select this planted bug.
     pub fn name(self) -> String {
         let value = self.to_possible_value().expect("no bug is hidden");
         value.get_name().to_owned()
@@ -145,6 +146,7 @@ impl Bug {
         Self::from_str(name, false).ok()
     }
 
+    /// The names of all bugs that can be planted.
     pub fn names() -> Vec<String> {
         Self::value_variants()
             .iter()

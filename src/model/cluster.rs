@@ -92,7 +92,7 @@ impl NodePorts {
 pub struct PortPlan(pub Vec<NodePorts>);
 
 impl PortPlan {
-    /// Panics if the node is not in this plan.
+    /// The ports of `node`. Panics if the node is not in this plan.
     pub fn of(&self, node: NodeId) -> NodePorts {
         self.0[node.position()]
     }
@@ -144,7 +144,7 @@ pub struct ClientListener {
 }
 
 impl ClientListener {
-    /// Relays on `address`, without ports yet.
+    /// A listener for client relays that binds and advertises `address`. It has no ports yet.
     pub fn on(address: Ipv4Addr) -> Self {
         Self {
             address,
@@ -178,6 +178,7 @@ impl ClusterSpec {
         })
     }
 
+    /// The number of nodes.
     pub fn nodes(&self) -> usize {
         self.ports.0.len()
     }

@@ -18,7 +18,7 @@ impl NodeId {
         self.0 as i32
     }
 
-    /// `None` for 0 and negative ids, such as Kafka's -1 for "no leader".
+    /// The node with this Kafka broker id. `None` for 0 and negative ids, such as Kafka's -1 for "no leader".
     pub fn from_broker_id(id: i32) -> Option<Self> {
         u64::try_from(id).ok().filter(|id| *id > 0).map(Self)
     }
@@ -152,8 +152,8 @@ const NODE_BITS: u32 = 16;
 pub struct MemberId(pub u64);
 
 impl MemberId {
-    /// `joined_at` is the index in the metadata log at which the node got the replica, or 0 if it has
-    /// had the replica from the start.
+    /// The Raft member id of a replica on `node`. `joined_at` is the metadata log index at which the node got the
+    /// replica, or 0 for an initial replica.
     pub fn new(node: NodeId, joined_at: u64) -> Self {
         Self(joined_at << NODE_BITS | node.0)
     }

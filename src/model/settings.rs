@@ -93,8 +93,8 @@ impl Settings {
         Self::parse_for(&Engine::Own, words)
     }
 
-    /// Like [`Self::parse`]. Other engines check their keys and values themselves. Also fails if the engine
-    /// takes no settings.
+    /// Parses `KEY=VALUE` words for `engine`. For our own nodes, fails as [`Self::parse`] does. For an external engine,
+    /// fails only if the first word has no `=` or the engine takes no settings.
     pub fn parse_for<'a>(
         engine: &Engine,
         words: impl IntoIterator<Item = &'a str>,
@@ -130,7 +130,7 @@ impl Settings {
         self.0.extend(newer.0.clone());
     }
 
-    /// Fails if the key is unknown or the value is not allowed for it.
+    /// Sets `key`, replacing its old value. Fails if the key is unknown or the value is not allowed for it.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), SettingError> {
         let Some((_, allowed)) = KEYS.iter().find(|(known, _)| *known == key) else {
             let known: Vec<&str> = KEYS.iter().map(|(key, _)| *key).collect();
@@ -150,14 +150,14 @@ impl Settings {
         Ok(())
     }
 
-    /// The values of these settings that `other` does not have.
+    /// The `(key, value)` pairs of these settings that `other` lacks or sets to another value.
     pub fn missing_in(&self, other: &Self) -> impl Iterator<Item = (&str, &str)> {
         let is_missing =
             |(key, value): &(&str, &str)| other.0.get(*key).is_none_or(|set| set != value);
         self.iter().filter(is_missing)
     }
 
-    /// The values that were set, sorted by key.
+    /// The `(key, value)` pairs that were set explicitly, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0
             .iter()
@@ -285,14 +285,17 @@ impl Settings {
         self.number("message.max.bytes", defaults::MESSAGE_MAX_BYTES)
     }
 
+    /// Maximum number of Kafka connections per node.
     pub fn max_connections(&self) -> usize {
         self.number("max.connections", defaults::MAX_CONNECTIONS)
     }
 
+    /// Maximum number of partitions in the whole cluster.
     pub fn max_partitions(&self) -> usize {
         self.number("max.partitions", defaults::MAX_PARTITIONS)
     }
 
+    /// When writes are flushed to disk (`storage.sync`). The default is [`SyncMode::Always`].
     pub fn sync(&self) -> SyncMode {
         match self.0.get("storage.sync").map(String::as_str) {
             Some("os") => SyncMode::Os,

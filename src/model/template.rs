@@ -26,7 +26,7 @@ pub struct LineError {
 }
 
 impl LineError {
-    /// An error at a byte offset of the text of a file.
+    /// An error for the line that contains byte `offset` of `file`, which is the file's text.
     pub fn at(file: &str, offset: usize, message: impl Into<String>) -> Self {
         let before = file.get(..offset).unwrap_or(file);
         Self {
@@ -36,7 +36,7 @@ impl LineError {
     }
 }
 
-/// Fails with the line number if the text is not TOML or does not match `T`.
+/// Parses `file`, the text of a TOML file. Fails with the line number if the text is not TOML or does not match `T`.
 pub fn parse_toml<T: DeserializeOwned>(file: &str) -> Result<T, LineError> {
     toml::from_str(file).map_err(|error| {
         let offset = error.span().map_or(0, |span| span.start);
@@ -60,12 +60,14 @@ pub fn time_limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration
 pub struct Template(Spanned<String>);
 
 impl Template {
+    /// The names of the `{name}` placeholders, in order of appearance.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
         let found = PLACEHOLDER.captures_iter(self.0.get_ref());
         found.filter_map(|found| Some(found.name("name")?.as_str()))
     }
 
-    /// Fails at the first placeholder that is not `known`. `file` is the text that was parsed.
+    /// Checks that all placeholders are in `known`. Fails at the first other one, with its line number in `file`, the
+    /// text that this template was parsed from.
     pub fn check(&self, file: &str, known: &[&str]) -> Result<(), LineError> {
         let Some(name) = self.placeholders().find(|name| !known.contains(name)) else {
             return Ok(());

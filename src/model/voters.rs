@@ -14,7 +14,8 @@ pub struct Voters {
 }
 
 impl Voters {
-    /// `order` lists nodes with the preferred leader first.
+    /// The voters of Raft `configurations` (two during joint consensus), sorted by `order`, which lists the preferred
+    /// leader first. Voters that are not in `order` come last.
     pub fn new(order: &[NodeId], configurations: Vec<Vec<NodeId>>) -> Self {
         let mut all: Vec<NodeId> = configurations.iter().flatten().copied().collect();
         let rank = |node: &NodeId| order.iter().position(|other| other == node);
@@ -26,20 +27,22 @@ impl Voters {
         }
     }
 
-    /// Voters with a single configuration.
+    /// `nodes` as the voters of a single Raft configuration (no joint consensus), with the preferred leader first.
     pub fn uniform(nodes: &[NodeId]) -> Self {
         Self::new(nodes, vec![nodes.to_vec()])
     }
 
+    /// The voters of all configurations, each once, with the preferred leader first.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> {
         self.all.iter().copied()
     }
 
+    /// Whether `node` is a voter in any configuration.
     pub fn contains(&self, node: NodeId) -> bool {
         self.all.contains(&node)
     }
 
-    /// Whether the voters that `counts` accepts are a majority in every configuration.
+    /// Whether the voters for which `counts` returns true are a majority in every Raft configuration.
     pub fn have_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         self.configurations.iter().all(|voters| {
             let accepted = voters.iter().filter(|voter| counts(**voter));

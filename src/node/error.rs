@@ -10,6 +10,7 @@ pub struct FatalError {
 }
 
 impl FatalError {
+    /// An error that makes the node exit with [`NodeExit::Precondition`] and the message `what`.
     pub fn precondition(what: String) -> Self {
         Self {
             exit: NodeExit::Precondition,
@@ -18,6 +19,7 @@ impl FatalError {
         }
     }
 
+    /// A [`Self::precondition`] error with the message `{what}: {error}`.
     pub fn io(what: &str, error: &std::io::Error) -> Self {
         Self {
             exit: NodeExit::Precondition,

@@ -58,6 +58,7 @@ impl StoredIndex {
         })
     }
 
+    /// The stored index, from memory; 0 if none was ever stored.
     pub fn get(&self) -> u64 {
         self.index.load(Ordering::Acquire)
     }

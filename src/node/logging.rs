@@ -19,7 +19,7 @@ fn partition_names() -> MutexGuard<'static, BTreeMap<String, String>> {
     NAMES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Makes the lines about a partition show the name of its topic.
+/// Makes log lines show this partition as `topic/index` instead of its group id.
 pub fn name_partition(id: GroupId, topic: &str) {
     partition_names().insert(id.to_string(), format!("{topic}/{}", id.partition));
 }

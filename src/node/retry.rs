@@ -48,7 +48,7 @@ impl Retry {
         );
     }
 
-    /// Records the failure of an attempt, or ends the retry if there is none.
+    /// Records a failed attempt with its group and cause, or ends the retry if `failure` is `None`.
     pub fn record_attempt(&mut self, what: &'static str, failure: Option<(GroupId, impl Display)>) {
         match failure {
             Some((group, why)) => self.record_failure(what, group, why),

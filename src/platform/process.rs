@@ -18,7 +18,8 @@ pub struct ProcessInfo {
 }
 
 impl ProcessInfo {
-    /// `None` if the process has exited, or is not visible to this user.
+    /// Reads the name, state and resource usage of a process. `None` if the process has exited, or is not visible to
+    /// this user.
     pub fn of(pid: u32) -> Option<Self> {
         let (mut system, pid) = (System::new().ok()?, Pid::from_u32(pid));
         let wanted = ProcessRefreshKind::nothing()

@@ -74,9 +74,9 @@ impl PortLease {
         &self.plan
     }
 
-    /// Reserves a port for a relay in front of each node. It has the number of the node's Kafka port, except
-    /// on 127.0.0.1, where the kernel chooses one, and on 0.0.0.0, which includes the node's own address.
-    /// Fails if a port is taken or `ip` is not a local address.
+    /// Reserves and returns a relay port on `ip` for each node. It has the number of the node's Kafka port, except on
+    /// 127.0.0.1, where the kernel chooses one, and on 0.0.0.0, which includes the node's own address and so needs an
+    /// offset. Fails if a port is taken or `ip` is not a local address.
     pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
         let ports = self.plan.0.iter().map(|node| {
             let wanted = match ip {

@@ -27,6 +27,7 @@ pub enum Family {
 }
 
 impl Family {
+    /// The loopback address of this family, with `port`.
     pub fn address(self, port: u16) -> SocketAddr {
         let ip = match self {
             Self::V4 => IpAddr::V4(Ipv4Addr::LOCALHOST),

@@ -65,12 +65,13 @@ impl From<SearchPortUse> for PortLayout {
 }
 
 impl PortLayout {
-    /// The number to which the engine adds a node's id, if the port cannot be chosen.
+    /// The base of a port that the engine computes itself, as base + node id. `None` if the service's port can be
+    /// chosen.
     pub fn fixed(&self, service: Service) -> Option<u16> {
         Some(*self.engine.file()?.fixed_ports.get(&service)?.get_ref())
     }
 
-    /// Whether a plan has an avoided port that another plan would not have.
+    /// Whether the plan uses a port in `self.avoided`. Ports that the engine fixes do not count.
     pub fn has_avoided_port(&self, plan: &PortPlan) -> bool {
         let mut ports = plan.0.iter().flat_map(NodePorts::services);
         ports.any(|(service, port)| self.fixed(service).is_none() && self.avoided.contains(&port))

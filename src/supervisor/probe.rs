@@ -89,7 +89,8 @@ pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, CallErr
     metadata_within(port, topics, ANSWER_TIMEOUT).await
 }
 
-/// [`metadata`] with another timeout for each request.
+/// The Metadata response of the broker on `port` for these topics. Fails if the broker is unreachable, or a
+/// request takes longer than `within`.
 pub async fn metadata_within(
     port: u16,
     topics: &[&str],

@@ -71,7 +71,8 @@ where
     })
 }
 
-/// The async part of [`supervise`], which fails in the same cases.
+/// The async part of [`supervise`]: runs a cluster until it is stopped. Fails if the signal handlers, the
+/// directory, the ports or the relays cannot be set up, or an ephemeral directory cannot be removed.
 pub async fn run(
     user_dirs: &UserDirs,
     spawner: Spawner,

@@ -38,14 +38,14 @@ enum EngineCommand {
     },
 }
 
-/// Prints an engine file. Fails if it is missing or invalid.
+/// Prints the file that defines an engine (a broker implementation). Fails if it is missing or invalid.
 pub fn run(args: &Args) -> CommandResult {
     let EngineCommand::Show { name } = &args.what;
     let text = read(name)?.source.text;
     Ok(Outcome::new(json!({ "name": name, "file": text })).with_text(text))
 }
 
-/// `exec-engine`. Returns only if the engine cannot be started.
+/// Replaces this process with the external broker described in the file `spec`. Returns only if that fails.
 pub fn exec(spec: &Path) -> CommandResult {
     let Err(source) = exec_engine(spec);
     Err(Failure::system("cannot start the engine", &source))

@@ -74,7 +74,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         .with_warnings(stopped.into_iter().collect()))
 }
 
-/// Environment variables for clients. chronik-dev itself reads only `CHRONIK_CLUSTER` of them.
+/// The name and value of each environment variable that points clients to this cluster. chronik-dev itself
+/// reads only `CHRONIK_CLUSTER` of them.
 pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let first = spec.ports.0[0];
     let bootstrap = spec.bootstrap();

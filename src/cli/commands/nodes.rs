@@ -122,7 +122,8 @@ fn kill_action(signal: Option<i32>) -> Result<NodeAction, Failure> {
     }
 }
 
-/// Fails for a signal that `kill` does not support, or like [`run_timed`].
+/// Sends a signal to the selected nodes. Fails if the signal is unsupported, the cluster is not running, or the
+/// supervisor cannot send it.
 pub fn kill(printer: &Printer, args: &KillArgs) -> CommandResult {
     run_timed(printer, kill_action(args.signal)?, &args.timed)
 }

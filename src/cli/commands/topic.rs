@@ -128,7 +128,7 @@ fn key_value(text: &str) -> Result<(String, String), String> {
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
-/// Fails if no broker responds, or the broker rejects the request.
+/// Creates, lists, describes, alters or deletes topics. Fails if no broker responds, or the broker rejects the request.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         match &args.action {

@@ -46,8 +46,8 @@ enum ContainerAddress {
 }
 
 impl Timing {
-    /// The value for `--set`. `None` for another engine, which keeps its own timing; warns unless it is
-    /// Kafka.
+    /// The `--set` value that gives the nodes Kafka's timing. `None` for an external engine, which keeps its
+    /// own timing; prints a warning unless that engine is Kafka.
     pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
         if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {

@@ -69,14 +69,15 @@ impl Cluster {
         Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
     }
 
-    /// Fails if the cluster does not exist, is not in `CHRONIK_DATA_DIR`, or has an unreadable spec.
+    /// Loads the cluster's stored spec. Fails if the cluster does not exist, is not in `CHRONIK_DATA_DIR`, or
+    /// has an unreadable spec.
     pub fn spec(&self) -> Result<ClusterSpec, Failure> {
         self.require_in(environment::cluster_dir().as_deref())?;
         Ok(locate(&user_dirs(), &self.name)?)
     }
 
-    /// An error if the cluster is stored in another directory than `data_dir`. Ephemeral clusters, such as
-    /// that of `run`, never are in one that the user has chosen.
+    /// Fails if `data_dir` is given and the cluster is stored elsewhere. Ephemeral clusters always pass,
+    /// because the user does not choose their directory.
     pub fn require_in(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
         let Some((named, dir)) =
             data_dir.and_then(|named| Some((named, find(&user_dirs(), &self.name)?)))
@@ -95,7 +96,8 @@ impl Cluster {
         )
     }
 
-    /// Injects a fault, and says when it ends. Fails as [`ClusterHandle::inject`] does.
+    /// Injects a fault for `lasting`, or until it is healed, and returns its description. Fails if the cluster
+    /// is not running, or the fault is invalid, lacks its precondition or has no effect.
     pub async fn inject(&self, fault: Fault, lasting: Option<Duration>) -> CommandResult {
         let handle = self.connect().await?;
         let InjectedFault { id, proof, .. } = handle.inject(fault.clone(), lasting).await?;
@@ -115,12 +117,14 @@ impl Cluster {
         find(&user_dirs(), &self.name).is_none_or(|directory| !directory.is_locked())
     }
 
+    /// Builds the "cluster is not running" error, with a hint on how to start it.
     pub fn not_running(&self) -> Failure {
         let message = format!("cluster {:?} is not running", self.name.as_str());
         Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command("up -d"))
     }
 
-    /// The spec. Fails if the engine lacks the capability that the command needs.
+    /// Loads the cluster's spec. Fails if it cannot be loaded, or the engine lacks `capability`. `command` is
+    /// the subcommand to name in that error.
     pub fn spec_with(&self, capability: Capability, command: &str) -> Result<ClusterSpec, Failure> {
         let spec = self.spec()?;
         if spec.engine.has(capability) {

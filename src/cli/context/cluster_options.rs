@@ -29,14 +29,14 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// The ports that were asked for, or else `default`.
+    /// How to choose ports: from `--port-base` if it is given, otherwise by `default`.
     pub fn ports(&self, default: PlanPolicy) -> PlanPolicy {
         self.port_base
             .map_or(default, |base| PlanPolicy::Asked(base.get()))
     }
 
-    /// The values of `CHRONIK_SET`, then those of `--set`, and then `implied`, which another option stands
-    /// for. A later value of a key wins. Fails for a key or value that the engine does not accept.
+    /// Merges the settings in `CHRONIK_SET`, `--set` and `implied` (from an option such as `--like`); later
+    /// ones win. Fails for a key or value that the engine does not accept.
     pub fn settings(&self, engine: &Engine, implied: Option<&str>) -> Result<Settings, Failure> {
         // clap reads the variable only if the option is absent.
         let variable = crate::cli::output::environment::settings();

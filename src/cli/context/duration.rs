@@ -9,7 +9,7 @@ pub fn millis(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 1e6).round() / 1e3
 }
 
-/// Parses how long a fault lasts. Zero is an error.
+/// Parses how long a fault lasts, such as `5s`. Fails if the duration is malformed or zero.
 pub fn lasting(text: &str) -> Result<Duration, LastingError> {
     let duration = parse_duration(text)?;
     if duration.is_zero() {

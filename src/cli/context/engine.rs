@@ -40,7 +40,7 @@ impl EngineArgs {
         Ok(engine)
     }
 
-    /// The options as they were given, each after a space.
+    /// The given `--engine*` options as text to append to a command line, such as `" --engine kafka"`.
     pub fn words(&self) -> String {
         let options = [
             ("--engine", self.engine.as_deref().map(Path::new)),
@@ -158,7 +158,8 @@ impl EnginePaths {
     }
 }
 
-/// An engine that runs elsewhere, so that only its limits and promises are needed. Fails like [`read`].
+/// Loads the definition of an engine that runs elsewhere, without looking for its program on this machine.
+/// Fails if its engine file is missing or invalid.
 pub fn remote(name: &str) -> Result<Engine, Failure> {
     if name == Engine::OWN_NAME {
         return Ok(Engine::Own);

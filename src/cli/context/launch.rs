@@ -62,8 +62,8 @@ pub fn reached(status: &ClusterStatus) -> Outcome {
     Outcome::new(render::to_json(status)).with_text(ready_line(status))
 }
 
-/// Scripts read this line: its format is a stable interface. It counts the nodes that are ready, and
-/// begins with STARTED if they are no majority, which `--wait none` allows.
+/// Formats the `READY cluster=... nodes=...` line, a stable interface for scripts. It counts the ready nodes,
+/// and begins with STARTED if they are not a majority, which `--wait none` allows.
 pub fn ready_line(status: &ClusterStatus) -> String {
     let has_majority = status.ready_nodes() * 2 > status.nodes.len();
     // Another engine may have a leader that it does not show.

@@ -45,7 +45,8 @@ pub struct Target {
 }
 
 impl TargetArgs {
-    /// [`Self::resolve`] for a command that deletes data: no other cluster takes the place of `dev`.
+    /// Finds the brokers' addresses for a command that deletes data, so never falls back from `dev` to another
+    /// cluster. Fails if `--bootstrap` is invalid or, without it, the cluster is not running.
     pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
         match self.bootstrap {
             Some(_) => self.resolve(printer).await,
@@ -73,7 +74,8 @@ impl TargetArgs {
 }
 
 impl Target {
-    /// Fails if the cluster is not running, because another program may have its ports.
+    /// Finds the broker addresses of a local cluster. Fails if its spec cannot be loaded, or if it is not
+    /// running, because another program may then have its ports.
     pub async fn of(cluster: Cluster) -> Result<Self, Failure> {
         cluster.spec()?;
         if cluster.is_stopped() {
@@ -99,7 +101,7 @@ impl Target {
         })
     }
 
-    /// Converts a failed search for a broker: no broker answers, or there is no valid address.
+    /// Converts a bootstrap error into the CLI error that no broker answers.
     pub fn unreachable(&self, error: &BootstrapError) -> Failure {
         match error {
             BootstrapError::Unreachable(reasons) => self.silent(reasons),
@@ -165,6 +167,7 @@ impl Target {
         hint.into_iter().fold(failure, Failure::hint)
     }
 
+    /// Builds the error for a missing topic, with hints on how to create and list topics.
     pub fn no_topic(&self, topic: &str) -> Failure {
         let message = format!("there is no topic {topic:?}");
         Failure::new(Exit::Precondition, "NO_TOPIC", message)
@@ -172,7 +175,7 @@ impl Target {
             .hint(self.command("topic list"))
     }
 
-    /// Adds the most similar topic name to the failure if there is no topic `topic`.
+    /// Returns `result`. If it is a `NO_TOPIC` error, first adds a hint with an existing name similar to `topic`.
     pub async fn suggest_topic<T>(
         &self,
         topic: &str,
@@ -191,8 +194,8 @@ impl Target {
         Err(failure)
     }
 
-    /// Waits until partitions of the topic have had no leader for [`LEADERLESS_AFTER`], and returns
-    /// them.
+    /// Waits until partitions of the topic have had no leader for [`LEADERLESS_AFTER`], and returns them. Never
+    /// returns while all have a leader.
     pub async fn leaderless(&self, topic: &str) -> Vec<LeaderlessPartition> {
         let mut since: BTreeMap<u32, Instant> = BTreeMap::new();
         loop {
@@ -215,6 +218,7 @@ impl Target {
         }
     }
 
+    /// Builds the error for a missing partition of `topic`, with a hint to run `topic describe`.
     pub fn no_partition(&self, topic: &str, message: String) -> Failure {
         Failure::new(Exit::Precondition, "NO_PARTITION", message)
             .hint(self.command(&format!("topic describe {topic}")))

@@ -63,7 +63,7 @@ fn can_hold_clusters(data_home: &Path) -> bool {
         || std::fs::create_dir_all(place).is_ok() && access(place, AccessFlags::W_OK).is_ok()
 }
 
-/// The cluster of a command without `--cluster`.
+/// The cluster name for a command without `--cluster`: `CHRONIK_CLUSTER`, or else `dev`.
 pub fn default_cluster() -> String {
     set("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
 }
@@ -73,7 +73,8 @@ pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
     set(RUN_CLUSTERS).is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
 }
 
-/// The variable for [`is_cluster_of_run`], with one more cluster.
+/// The name and value of the environment variable that makes [`is_cluster_of_run`] true for `cluster` in a
+/// child process. Clusters of enclosing `run` commands stay in the value.
 pub fn with_cluster_of_run(cluster: &str) -> (&'static str, String) {
     let outer = set(RUN_CLUSTERS).map(|names| names + " ");
     (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
@@ -84,7 +85,7 @@ pub fn cluster_dir() -> Option<PathBuf> {
     set("CHRONIK_DATA_DIR").map(PathBuf::from)
 }
 
-/// The per-user runtime directory `XDG_RUNTIME_DIR`, if it exists.
+/// The per-user runtime directory `XDG_RUNTIME_DIR`. `None` if it is unset, relative or not a directory.
 pub fn runtime_dir() -> Option<PathBuf> {
     absolute("XDG_RUNTIME_DIR").filter(|path| path.is_dir())
 }
@@ -104,7 +105,7 @@ pub fn shell() -> Option<String> {
     Some(name.to_string_lossy().into_owned())
 }
 
-/// The directory in a variable that an engine file names, such as `KAFKA_HOME`. `None` if it is not set.
+/// The path in the environment variable `key`, such as `KAFKA_HOME`. `None` if it is not set.
 pub fn directory(key: &str) -> Option<PathBuf> {
     set(key).map(PathBuf::from)
 }

@@ -35,6 +35,7 @@ pub enum Exit {
 }
 
 impl Exit {
+    /// The process exit code.
     pub fn code(self) -> u8 {
         match self {
             Self::Ok => 0,
@@ -91,7 +92,7 @@ impl Outcome {
         }
     }
 
-    /// Success with data that contains records, as raw JSON.
+    /// A successful outcome whose JSON `data` is printed verbatim, so that records in it are not reformatted.
     pub fn exact(data: Box<RawValue>) -> Self {
         Self {
             exact: Some(data),
@@ -153,6 +154,7 @@ impl Failure {
     /// Error code of a write to a closed pipe, such as `| head`. `render` prints no message for it.
     pub const STDOUT_CLOSED: &'static str = "STDOUT_CLOSED";
 
+    /// An error without details or hints. `code` is `error.code` in the JSON output, such as `NO_TOPIC`.
     pub fn new(exit: Exit, code: &'static str, message: impl Into<String>) -> Self {
         Self {
             exit,
@@ -165,10 +167,12 @@ impl Failure {
         }
     }
 
+    /// An error for invalid command-line arguments (exit code 2).
     pub fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, "USAGE", message)
     }
 
+    /// The error for a command that a signal such as Ctrl-C interrupted (exit code 130).
     pub fn interrupted() -> Self {
         Self::new(Exit::Interrupted, "INTERRUPTED", "interrupted")
     }
@@ -182,26 +186,30 @@ impl Failure {
             .hint("free disk space, or redirect the output elsewhere")
     }
 
-    /// A failed call to the operating system.
+    /// The error for a failed call to the operating system, with the message `{doing}: {source}`.
     pub fn system(doing: impl std::fmt::Display, source: &std::io::Error) -> Self {
         Self::new(Exit::Precondition, "SYSTEM", format!("{doing}: {source}"))
     }
 
+    /// Adds a line of detail below the message, such as `caused by: ...`.
     pub fn fact(mut self, fact: impl Into<String>) -> Self {
         self.facts.push(fact.into());
         self
     }
 
+    /// Adds a `hint:` line that tells the user what to do next.
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
         self
     }
 
+    /// Sets `error.details` of the JSON output.
     pub fn with_details(mut self, details: Value) -> Self {
         self.details = Box::new(details);
         self
     }
 
+    /// Sets `data` of the JSON output: the results that are known in spite of the failure.
     pub fn with_data(mut self, data: Value) -> Self {
         self.data = Box::new(data);
         self

@@ -42,6 +42,7 @@ pub struct Printer {
 }
 
 impl Printer {
+    /// Takes format, verbosity and color from the global options. `command` is the name for the JSON output.
     pub fn new(global: &Global, command: String) -> Self {
         let verbosity = match (global.quiet, global.verbose) {
             (true, _) => Verbosity::Quiet,
@@ -82,7 +83,7 @@ impl Printer {
         }
     }
 
-    /// A line about an event, with a timestamp unless stderr is a terminal.
+    /// Returns `text`, prefixed with the current time unless stderr is a terminal that supports control codes.
     pub fn event_line(&self, text: &str) -> String {
         if self.stderr.live() {
             return text.to_owned();
@@ -107,6 +108,7 @@ impl Printer {
         clippy::unused_self,
         reason = "commands print only through the printer"
     )]
+    /// Prints a line on stderr, even with `--quiet`.
     pub fn warn(&self, line: impl AsRef<str>) {
         print_error(line.as_ref());
     }

@@ -29,7 +29,8 @@ const DELETE: i8 = 1;
 const DELETES_BY_ID: i16 = 6;
 
 impl Admin {
-    /// Changes configs of a topic. A config without a value gets the broker's default.
+    /// Changes configs of a topic. A config without a value gets the broker's default. Fails if no valid
+    /// response arrives or the broker returns an error code.
     pub async fn alter_configs(
         &self,
         topic: &str,
@@ -44,7 +45,8 @@ impl Admin {
         self.check(altered.error_code, altered.error_message.as_ref())
     }
 
-    /// Adds partitions to a topic, so that it has `count` in total.
+    /// Adds partitions to a topic, so that it has `count` in total. Fails if no valid response arrives or the
+    /// broker returns an error code.
     pub async fn create_partitions(&self, topic: &str, count: u32) -> Result<(), CallError> {
         // A number that does not fit the wire type becomes the maximum, which every broker rejects.
         let topic = CreatePartitionsTopic::default()
@@ -58,7 +60,8 @@ impl Admin {
         self.check(created.error_code, created.error_message.as_ref())
     }
 
-    /// Deletes the records of a partition before `offset`. Brokers other than the leader return an error.
+    /// Deletes the records of a partition before `offset`. Fails if no valid response arrives or the broker
+    /// returns an error code, as it does if it is not the leader.
     pub async fn delete_records(
         &self,
         topic: &str,
@@ -78,7 +81,8 @@ impl Admin {
         self.check(self.only(topic.partitions)?.error_code, None)
     }
 
-    /// Deletes a topic by its id (KIP-516), so that a late request cannot hit a new topic of that name.
+    /// Deletes a topic by its id (KIP-516), so that a late request cannot hit a new topic of that name. Fails
+    /// if no valid response arrives or the broker returns an error code.
     pub async fn delete_topic_id(&self, id: TopicId) -> Result<(), CallError> {
         let request = DeleteTopicsRequest::default()
             .with_topics(vec![
@@ -92,7 +96,8 @@ impl Admin {
         self.check(deleted.error_code, deleted.error_message.as_ref())
     }
 
-    /// Starts to move the replicas of a partition to these nodes (KIP-455). `None` cancels a move.
+    /// Starts to move the replicas of a partition to these nodes (KIP-455). `None` cancels a move. Fails if no
+    /// valid response arrives or the broker returns an error code.
     pub async fn reassign(
         &self,
         topic: &str,
@@ -120,7 +125,8 @@ impl Admin {
         self.check(moved.error_code, moved.error_message.as_ref())
     }
 
-    /// The partitions whose replicas are moving, for example `orders/0`.
+    /// The partitions whose replicas are moving, for example `orders/0`. Fails if no valid response arrives or
+    /// the broker returns an error code.
     pub async fn reassignments(&self) -> Result<Vec<String>, CallError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_topics(None)

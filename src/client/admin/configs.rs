@@ -30,7 +30,8 @@ pub struct ConfigEntry {
 }
 
 impl Admin {
-    /// All config values of a topic, sorted by name.
+    /// All config values of a topic, sorted by name. Fails if no valid response arrives or the broker returns
+    /// an error code.
     pub async fn topic_configs(&self, topic: &str) -> Result<Vec<ConfigEntry>, CallError> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(TOPIC)

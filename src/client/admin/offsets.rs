@@ -42,8 +42,8 @@ pub enum CoordinatorOf {
 }
 
 impl Admin {
-    /// Returns the coordinator of a group or a transactional id, as this broker knows it. Fails if its
-    /// address cannot be resolved.
+    /// Asks this broker for the coordinator of a group or a transactional id. Fails if no valid response
+    /// arrives, the broker returns an error code, or the coordinator's address cannot be resolved.
     pub async fn find_coordinator(
         &self,
         of: CoordinatorOf,
@@ -66,7 +66,8 @@ impl Admin {
         Ok(Coordinator { node, addr })
     }
 
-    /// Looks up one offset of a partition. Brokers other than the leader return an error.
+    /// Looks up the offset of a partition that `spec` selects. Fails if no valid response arrives or the broker
+    /// returns an error code, as it does if it is not the leader.
     pub async fn list_offset(
         &self,
         topic: &str,

@@ -65,16 +65,17 @@ pub struct PartitionView {
 }
 
 impl ClusterView {
+    /// The metadata of the topic `name`; `None` if this view does not list it.
     pub fn topic(&self, name: &str) -> Option<&TopicView> {
         self.topics.iter().find(|topic| topic.name == name)
     }
 
-    /// The leader of a partition, if this view has one.
+    /// The leader of a partition. `None` if the partition is not in this view, or has no leader.
     pub fn leader(&self, topic: &str, partition: u32) -> Option<NodeId> {
         self.topic(topic)?.partition(partition)?.leader
     }
 
-    /// `None` if the broker is not in this view, or if its address could not be resolved.
+    /// The broker's socket address. `None` if it is not in this view, or its host could not be resolved.
     pub fn addr(&self, broker: NodeId) -> Option<SocketAddr> {
         let known = self.brokers.iter().find(|known| known.id == broker)?;
         known.addr
@@ -99,6 +100,7 @@ impl ClusterView {
 }
 
 impl TopicView {
+    /// The metadata of partition `index`; `None` if the topic has no such partition.
     pub fn partition(&self, index: u32) -> Option<&PartitionView> {
         self.partitions
             .iter()

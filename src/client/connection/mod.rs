@@ -175,7 +175,8 @@ impl Connection {
         Ok(response)
     }
 
-    /// [`Connection::send`] without waiting; returns [`ClientError::Busy`] if the queue is full.
+    /// Queues a request without waiting. Fails if the queue is full ([`ClientError::Busy`]), the request cannot
+    /// be encoded, or the connection has ended.
     pub fn try_send<R: Api>(&self, request: R) -> Result<PendingResponse<R>, ClientError> {
         use mpsc::error::TrySendError::{Closed, Full};
         let (outgoing, response) = self.prepare(request)?;
@@ -236,8 +237,8 @@ impl Connection {
     }
 }
 
-/// Waits for a result from the broker at `addr`, for at most `after`. Then fails with
-/// [`ClientError::Timeout`].
+/// Awaits `result` and returns its value or error. Fails with [`ClientError::Timeout`] for the broker at `addr`
+/// if that takes longer than `after`.
 pub async fn within<T, E: From<ClientError>>(
     addr: SocketAddr,
     after: Duration,

@@ -86,6 +86,7 @@ pub async fn fetch(
     Ok(fetched)
 }
 
+/// Builds a consumer's Fetch request, without a session, for the partitions and offsets in `positions`.
 pub fn fetch_request(topic: &str, positions: &[Position], options: FetchOptions) -> FetchRequest {
     let partition = |position: &Position| {
         FetchPartition::default()

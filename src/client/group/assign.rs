@@ -26,7 +26,7 @@ pub type MemberAssignment = BTreeMap<String, Vec<u32>>;
 #[error("{0} is truncated")]
 pub struct MalformedMessage(&'static str);
 
-/// The subscription of a member that reads one topic.
+/// Encodes the JoinGroup subscription of a member that reads one topic.
 pub fn subscription(topic: &str) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(VERSION);
@@ -67,7 +67,7 @@ fn take_topics(bytes: &mut Bytes) -> Result<Vec<String>, MalformedMessage> {
     skip_user_data(bytes, torn).map(|()| topics)
 }
 
-/// The assignment that the group leader sends to a member.
+/// Encodes a member's partitions as the assignment that the group leader sends in SyncGroup.
 pub fn assignment(share: &MemberAssignment) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(VERSION);
@@ -87,8 +87,8 @@ fn put_partitions(bytes: &mut BytesMut, share: &MemberAssignment) {
     }
 }
 
-/// A member's partitions of one topic; empty if the leader assigned none. Fails if the message is truncated
-/// or has an invalid length.
+/// Decodes a SyncGroup assignment and returns its partitions of `topic`, possibly none. Fails if the message is
+/// truncated or has an invalid length.
 pub fn assigned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
     let torn = MalformedMessage("an assignment");
     if bytes.is_empty() {
@@ -129,8 +129,8 @@ fn skip_user_data(bytes: &mut Bytes, torn: MalformedMessage) -> Result<(), Malfo
     Ok(())
 }
 
-/// Assigns each topic's partitions in ranges, as Kafka's `RangeAssignor` does. If the partitions
-/// cannot be divided evenly, the first members get one more each.
+/// Returns the assignment of each member id, given each topic's partition count. As in Kafka's `RangeAssignor`,
+/// the first members get one more partition each if the count does not divide evenly.
 pub fn range(
     members: &Subscriptions,
     partitions: &BTreeMap<String, u32>,

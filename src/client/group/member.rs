@@ -249,7 +249,8 @@ impl Member {
         Ok(shares)
     }
 
-    /// Sends a heartbeat. Fails if the group is rebalancing or has removed this member.
+    /// Sends a heartbeat. Fails if the coordinator is unreachable or returns an error code, as it does if the
+    /// group is rebalancing or has removed this member.
     pub async fn heartbeat(&mut self) -> Result<(), MembershipError> {
         let code = self.heartbeat_as(&self.who.id).await?;
         self.check(code)
@@ -292,8 +293,7 @@ impl Member {
         self.connection.call(request, self.timeouts.answer).await
     }
 
-    /// Checks the response that [`Member::commit`] returned. Returns an error in it as a
-    /// [`MembershipError`].
+    /// Checks the result of [`Member::commit`]. Fails if the request failed, or any partition has an error code.
     pub fn settle(
         &mut self,
         answer: &Result<OffsetCommitResponse, ClientError>,

@@ -26,8 +26,8 @@ pub fn question(group: &str, topic: &str, partitions: &[u32]) -> OffsetFetchRequ
         .with_topics(Some(vec![topic]))
 }
 
-/// The committed offset of each partition of a topic, or the first error code. A response without the
-/// topic counts as UNKNOWN_TOPIC_OR_PARTITION.
+/// The committed offset of each partition of a topic; `None` for a partition without one. Fails with the first
+/// error code in the response, or UNKNOWN_TOPIC_OR_PARTITION if it lacks the topic.
 pub fn committed(
     answer: &OffsetFetchResponse,
     topic: &str,

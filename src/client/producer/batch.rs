@@ -55,6 +55,7 @@ impl OpenBatch {
         self.builder.size()
     }
 
+    /// The number of records in the batch.
     pub fn records(&self) -> u32 {
         self.builder.len() as u32
     }
@@ -64,7 +65,8 @@ impl OpenBatch {
         self.due.first().map(|one| one.at)
     }
 
-    /// Returns the finished batch with its sequence numbers, and leaves an empty batch.
+    /// Returns the encoded batch and leaves this one empty. `first` is its first record's number in the
+    /// partition. `identity` is the producer id and base sequence; `None` for a batch without them.
     pub fn seal(&mut self, first: u64, identity: Option<(ProducerIdentity, i32)>) -> SealedBatch {
         let filled = std::mem::take(self);
         let records = filled.records();

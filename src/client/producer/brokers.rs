@@ -43,7 +43,7 @@ impl Brokers {
         }
     }
 
-    /// Updates the addresses. A broker whose address has changed gets a new connection.
+    /// Updates the brokers' addresses from metadata. Drops the connection to a broker whose address has changed.
     pub fn learn(&mut self, view: &ClusterView) {
         for broker in &view.brokers {
             let Some(addr) = broker.addr else { continue };
@@ -73,7 +73,7 @@ impl Brokers {
         asked.0
     }
 
-    /// All addresses. Each call begins with the next one.
+    /// Returns all broker addresses, then rotates their order for the next call.
     pub fn in_turn(&mut self) -> Vec<SocketAddr> {
         let all = self.turn.iter().map(|(addr, _)| *addr).collect();
         self.next_to_ask(Instant::now());
@@ -119,7 +119,8 @@ impl Brokers {
         Some((known.addr, known.generation))
     }
 
-    /// Stores a new connection; `None` if connecting failed.
+    /// Stores the result of connection attempt `generation`, unless a newer one has replaced it. `wire` is
+    /// `None` if connecting failed.
     pub fn dialed(&mut self, broker: NodeId, generation: u64, wire: Option<Connection>) {
         if let Some(known) = self.known.get_mut(&broker)
             && known.generation == generation
@@ -133,6 +134,7 @@ impl Brokers {
         self.dialed(broker, generation, None);
     }
 
+    /// Whether a metadata response has given an address for this broker.
     pub fn knows(&self, broker: NodeId) -> bool {
         self.known.contains_key(&broker)
     }

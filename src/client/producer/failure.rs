@@ -82,7 +82,7 @@ impl Producer {
         }));
     }
 
-    /// Closes a failed connection; all its requests fail.
+    /// Closes the failed connection `flight`, and records a failed attempt for each batch in `batch_refs`.
     pub fn lost(&mut self, flight: ConnectionId, batch_refs: &[BatchRef], error: &ClientError) {
         let (broker, generation) = flight;
         self.brokers.disconnect(broker, generation);

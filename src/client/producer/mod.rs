@@ -93,8 +93,8 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Asks the bootstrap brokers in turn for the topic and a producer id, until `deadline`. Then fails with
-    /// the most specific error. Fails at once if the list is empty or the topic does not exist.
+    /// Creates a producer: asks the bootstrap brokers in turn for the topic and a producer id. Fails if none
+    /// provides them within `deadline`, and at once if the list is empty or the topic does not exist.
     pub async fn open(settings: ProducerSettings, deadline: Duration) -> Result<Self, OpenError> {
         let give_up = Instant::now() + deadline;
         let mut brokers = Brokers::new(&settings.bootstrap);
@@ -144,6 +144,7 @@ impl Producer {
         Ok(producer)
     }
 
+    /// The number of partitions of the topic.
     pub fn partitions(&self) -> u32 {
         self.queues.len() as u32
     }

@@ -51,7 +51,8 @@ pub struct ProducerSettings {
 }
 
 impl ProducerSettings {
-    /// Idempotent, acks=all, retries for one minute, 5 ms between failure and lookup of the leader.
+    /// The default settings: idempotent, acks=all, retries for one minute, 5 ms between a failure and the
+    /// lookup of the leader.
     pub fn new(bootstrap: Vec<SocketAddr>, topic: impl Into<String>) -> Self {
         Self {
             bootstrap,

@@ -83,7 +83,8 @@ pub fn produce_request(
         .with_topic_data(vec![topic])
 }
 
-/// Waits for a Produce response, for at most `timeout`.
+/// Returns a future that waits up to `timeout` for a Produce response. It yields the response or error, with
+/// `batch_refs` and the connection's broker and number (`generation`).
 pub fn landing(
     (broker, generation): (NodeId, u64),
     batch_refs: Vec<BatchRef>,
@@ -100,7 +101,8 @@ pub fn landing(
     })
 }
 
-/// Opens a connection to a broker.
+/// Returns a future that connects to a broker. It yields the connection or error, with the broker and the
+/// connection's number (`generation`).
 pub fn dialing(
     (broker, generation): (NodeId, u64),
     addr: SocketAddr,
@@ -116,7 +118,7 @@ pub fn dialing(
     })
 }
 
-/// Asks one broker for the topic's leaders, not before `after`.
+/// Returns a future that waits until `after`, then requests the topic's metadata from the broker at `addr`.
 pub fn refreshing(addr: SocketAddr, topic: String, after: Instant) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(after.into()).await;
@@ -125,7 +127,7 @@ pub fn refreshing(addr: SocketAddr, topic: String, after: Instant) -> PendingWor
     })
 }
 
-/// Asks one broker for a new producer id, not before `after`.
+/// Returns a future that waits until `after`, then requests a new producer id from the broker at `addr`.
 pub fn identifying(addr: SocketAddr, after: Instant) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(after.into()).await;

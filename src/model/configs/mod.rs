@@ -34,7 +34,7 @@ pub enum ConfigType {
 }
 
 impl ConfigType {
-    /// The value in a `DescribeConfigs` response.
+    /// The `config_type` number in a `DescribeConfigs` response.
     pub fn code(self) -> i8 {
         self as i8
     }
@@ -54,7 +54,7 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
-    /// The value in a `DescribeConfigs` response.
+    /// The `config_source` number in a `DescribeConfigs` response.
     pub fn code(self) -> i8 {
         self as i8
     }
@@ -199,7 +199,7 @@ impl ConfigKey {
         }
     }
 
-    /// Checks a value. The error says which values are allowed, and if there is only one, why.
+    /// Fails if this config does not allow `value`. The error lists the allowed values, and if only one, says why.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         if self.takes.accepts(value) {
             return Ok(());
@@ -260,7 +260,7 @@ pub fn check_broker_config(name: &str, value: &str) -> Result<(), ConfigError> {
     }
 }
 
-/// Checks a topic config. The error is the message for `INVALID_CONFIG` and says what is allowed.
+/// Fails if the topic config `name` is unknown or does not allow `value`. The error says what is allowed.
 pub fn check_topic_config(name: &str, value: &str) -> Result<(), ConfigError> {
     let Some(key) = topic_key(name) else {
         let known: Vec<&str> = TOPIC.iter().map(|key| key.name).collect();
@@ -375,8 +375,8 @@ pub struct TopicConfigs<'a> {
 }
 
 impl<'a> TopicConfigs<'a> {
-    /// Configs that the topic does not set come from the broker: from those that were set while it
-    /// runs, then from the cluster's settings.
+    /// The effective configs of a topic: its own `configs` first, then the `dynamic` broker configs, then the
+    /// cluster's `settings`.
     pub fn new(
         configs: &'a BTreeMap<String, String>,
         dynamic: DynamicConfigs<'a>,
@@ -412,7 +412,7 @@ impl<'a> TopicConfigs<'a> {
             .is_some_and(|policy| policy.split(',').any(|word| word.trim() == "compact"))
     }
 
-    /// Whether old records are deleted by time and size.
+    /// Whether the cleanup policy includes `delete`, so that old records are deleted by time and size.
     pub fn is_deleted(&self) -> bool {
         self.value("cleanup.policy")
             .is_none_or(|policy| policy.split(',').any(|word| word.trim() == "delete"))
@@ -428,7 +428,7 @@ impl<'a> TopicConfigs<'a> {
         self.number("max.compaction.lag.ms", i64::MAX)
     }
 
-    /// How much of the log must be uncompacted before compaction runs.
+    /// The fraction of the log, from 0 to 1, that must be uncompacted before compaction runs.
     pub fn min_cleanable_dirty_ratio(&self) -> f64 {
         self.number("min.cleanable.dirty.ratio", 0.5)
     }
@@ -487,6 +487,7 @@ impl<'a> TopicConfigs<'a> {
         value.map_or("producer", String::as_str)
     }
 
+    /// Whether the topic is indexed for search: `searchable.enabled`, or else the cluster's default.
     pub fn is_searchable(&self) -> bool {
         self.value("searchable.enabled")
             .map_or(self.settings.search_default(), |value| value == "true")

@@ -262,6 +262,7 @@ impl EngineFile {
         names.any(|name| name == placeholder)
     }
 
+    /// Whether the engine's nodes have a port for `service`: a fixed one, or a placeholder in a template.
     pub fn has_port(&self, service: Service) -> bool {
         self.fixed_ports.contains_key(&service) || self.uses(service.name())
     }

@@ -76,6 +76,7 @@ impl Engine {
         }
     }
 
+    /// Whether the engine supports `capability`. Our own nodes support all capabilities.
     pub fn has(&self, capability: Capability) -> bool {
         self.file()
             .is_none_or(|file| file.capabilities.contains(&capability))
@@ -96,30 +97,30 @@ impl Engine {
         most.map_or(NODES, |most| NODES.min(most.get()))
     }
 
-    /// By API key: the highest version to send, where that is less than the engine offers.
+    /// The highest request version to send, by API key. Lists only APIs that are capped below what the engine offers.
     pub fn max_versions(&self) -> BTreeMap<i16, i16> {
         self.file()
             .map(|file| file.max_versions.clone())
             .unwrap_or_default()
     }
 
-    /// Time from the signal of `stop` to SIGKILL.
+    /// How long the `stop` command waits for a signaled node to exit before it sends SIGKILL.
     pub fn stop_grace(&self) -> Duration {
         self.file().map_or(STOP_GRACE, |file| file.limits.stop)
     }
 
-    /// The cluster must make progress within this time whenever a quorum can communicate.
+    /// The time within which the cluster must make progress whenever a quorum can communicate.
     pub fn progress_within(&self) -> Duration {
         self.file()
             .map_or(PROGRESS_TIMEOUT, |file| file.limits.progress)
     }
 
-    /// Time from the signal of `down` to SIGKILL.
+    /// How long the `down` command waits for a signaled node to exit before it sends SIGKILL.
     pub fn down_grace(&self) -> Duration {
         self.file().map_or(STOP_GRACE, |file| file.limits.down)
     }
 
-    /// The timeout of a request. `own` is that for our own nodes, and the lowest one.
+    /// The request timeout: `own` for our own nodes; for an external engine, the larger of `own` and its limit.
     pub fn request_timeout(&self, own: Duration) -> Duration {
         self.file().map_or(own, |file| file.limits.request.max(own))
     }
@@ -134,7 +135,7 @@ impl Engine {
         self.file().map_or(own, |file| file.limits.outage)
     }
 
-    /// Why the links between the nodes cannot pass through relays; `None` if they can.
+    /// Why the links between the nodes cannot pass through relays (proxies that inject faults); `None` if they can.
     pub fn why_no_relays(&self) -> Option<&'static str> {
         if self.file()?.links.is_none() {
             return Some("the engine has no relays, because its file has no [links]");

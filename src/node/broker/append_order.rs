@@ -12,7 +12,8 @@ impl AppendOrder {
         self.0.as_ref().is_none_or(CancellationToken::is_cancelled)
     }
 
-    /// Waits until [`Self::is_idle`]. Later requests wait until the guard is dropped.
+    /// Takes the next place in the order. The future yields a guard once all earlier requests have enqueued their
+    /// appends. Later requests wait until that guard is dropped.
     pub fn next_turn(&mut self) -> impl Future<Output = DropGuard> + use<> {
         let own = CancellationToken::new();
         let (previous, guard) = (self.0.replace(own.clone()), own.drop_guard());

@@ -42,6 +42,7 @@ pub struct FrameBuffer {
 }
 
 impl FrameBuffer {
+    /// An empty buffer that accepts frames of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self {
             buffer: BytesMut::new(),
@@ -53,7 +54,8 @@ impl FrameBuffer {
         self.buffer.is_empty()
     }
 
-    /// The size of the next frame, once its length prefix has arrived. Fails if the size exceeds the limit.
+    /// The size of the next frame in bytes, without its length prefix. `None` until the prefix has arrived. Fails if
+    /// the size exceeds the limit.
     pub fn frame_size(&self) -> Result<Option<usize>, FrameTooLarge> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX>() else {
             return Ok(None);
@@ -68,17 +70,18 @@ impl FrameBuffer {
         }
     }
 
-    /// The first bytes of the next frame, once they have arrived: its API and version.
+    /// The first four bytes of the next frame: its API key and version. `None` until they have arrived.
     pub fn head(&self) -> Option<&[u8; 4]> {
         self.buffer.get(PREFIX..)?.first_chunk()
     }
 
-    /// Returns the next frame, if it is complete, without removing it.
+    /// Returns the next frame without removing it; `None` until all of it has arrived. `size` comes from
+    /// [`Self::frame_size`].
     pub fn peek(&self, size: usize) -> Option<&[u8]> {
         self.buffer.get(PREFIX..PREFIX + size)
     }
 
-    /// Removes the frame that [`FrameBuffer::peek`] returned.
+    /// Removes and returns the next frame of `size` bytes, without its length prefix. Panics if it is incomplete.
     pub fn take(&mut self, size: usize) -> Bytes {
         self.buffer.advance(PREFIX);
         let frame = self.buffer.split_to(size).freeze();
@@ -89,8 +92,8 @@ impl FrameBuffer {
         frame
     }
 
-    /// Reads what has arrived; returns 0 at the end of the stream. Cancelling the read loses no data.
-    /// Fails if the connection is broken.
+    /// Reads from `reader` into the buffer and returns the number of bytes, 0 at the end of the stream. Canceling the
+    /// read loses no data. Fails if the connection is broken.
     pub async fn fill(&mut self, reader: &mut (impl AsyncRead + Unpin)) -> std::io::Result<usize> {
         self.make_room();
         reader.read_buf(&mut self.buffer).await

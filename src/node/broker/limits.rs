@@ -99,7 +99,7 @@ impl MemoryBudget {
         }
     }
 
-    /// The most bytes that one response should reserve now.
+    /// The most bytes that one response should reserve now: a fixed fraction of the free memory.
     pub fn share(&self) -> usize {
         self.kilobytes.available_permits() / SHARES * 1024
     }

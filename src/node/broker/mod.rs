@@ -47,7 +47,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Does not open the port yet; [`Broker::run`] does.
+    /// Creates the broker and its coordinators. The Kafka port stays closed until [`Broker::run`] opens it.
     pub fn new(cluster: Cluster) -> Self {
         Self {
             groups: GroupCoordinators::new(cluster.clone()),

@@ -42,7 +42,7 @@ impl ResponseQueue {
         self.responses.push_back(response);
     }
 
-    /// Unsent bytes.
+    /// The number of queued bytes that have not been sent yet.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

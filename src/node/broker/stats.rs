@@ -93,7 +93,7 @@ impl BrokerStats {
         Duration::from_millis(2_500),
     ];
 
-    /// Returns `None` for an API that is not served.
+    /// The request statistics of the API with this key; `None` if the broker does not serve it.
     pub fn api(&self, key: i16) -> Option<&ApiStats> {
         let row = SUPPORTED_APIS
             .iter()

@@ -28,8 +28,8 @@ use crate::node::raft::{ApplyResult, WriteError};
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Creates topics. Returns when every partition has a leader that every live node knows, or
-    /// after `timeout`, with `RequestTimedOut` for the topics that are not ready.
+    /// Creates topics and returns the metadata of each, once its partitions have leaders that every live node knows. A
+    /// topic fails if its creation is rejected, or with `RequestTimedOut` if it is not ready after `timeout`.
     ///
     /// Waits first until no deleted topic of the same name takes records, which would be lost.
     pub async fn create_topics(
@@ -74,7 +74,7 @@ impl Cluster {
         Ok(Arc::new(topic))
     }
 
-    /// Returns one result per topic. A topic fails if it is unknown or not deleted within `timeout`.
+    /// Deletes topics and returns one result for each. A topic fails if it is unknown or not deleted within `timeout`.
     pub async fn delete_topics(
         &self,
         topics: Vec<TopicId>,
@@ -140,7 +140,8 @@ impl Cluster {
         self.wait_until_applied(index).await
     }
 
-    /// Fails with `RequestTimedOut` if this node does not apply the metadata log up to `index` in time.
+    /// Waits until this node has applied the metadata log up to `index`. Fails with `RequestTimedOut` after
+    /// `PROPOSE_TIMEOUT`.
     pub(super) async fn wait_until_applied(&self, index: u64) -> Result<(), ResponseError> {
         let mut images = self.watch_image();
         let applied = images.wait_for(|image| image.applied >= index);
@@ -175,8 +176,8 @@ impl Cluster {
         index.map_err(|_| ResponseError::RequestTimedOut)
     }
 
-    /// Sends a command to the metadata leader, which proposes it. Retries only if the command was
-    /// certainly not stored. If it may have been stored, the result is `RequestTimedOut`.
+    /// Commits a command through the metadata leader and returns its outcome. Retries only if it was certainly not
+    /// stored. Fails with `RequestTimedOut` at `deadline`, or if it is unknown whether the command was stored.
     pub async fn propose(
         &self,
         command: &Command,
@@ -225,8 +226,8 @@ impl Cluster {
         }
     }
 
-    /// Proposes an encoded command on this node, which must lead the metadata group. Fails with
-    /// `NotStored` if it does not lead, and with `Unknown` if the entry may still be committed.
+    /// Proposes an encoded metadata command on this node and returns its outcome once it is applied. Fails with
+    /// `NotStored` if this node is not the metadata leader, and with `Unknown` if the entry may still be committed.
     pub async fn propose_here(&self, payload: Bytes) -> Result<MetadataOutcome, ProposeFailure> {
         let group = self.groups.get(GroupId::METADATA);
         let group = group.ok_or(ProposeFailure::NotStored)?;
@@ -286,8 +287,8 @@ impl Cluster {
         replicas.into_iter().map(image).collect()
     }
 
-    /// Chooses the replicas of new partitions. `None` selects the default. Fails if the replication
-    /// factor is 0 or exceeds the number of nodes.
+    /// Returns a replica list for each partition of a new topic, preferring `live` nodes. An argument of `None` selects
+    /// the cluster's default. Fails if the replication factor is 0 or exceeds the number of nodes.
     pub fn place(
         &self,
         partitions: Option<u32>,
@@ -362,6 +363,7 @@ fn check_created(topic: &TopicImage, outcome: &MetadataOutcome) -> Result<(), Ap
     }
 }
 
+/// The `InvalidPartitions` error for adding `requested` partitions to a cluster that has `have` and allows `max`.
 pub fn too_many_partitions(requested: usize, have: usize, max: usize) -> ApiError {
     let message = format!(
         "the cluster has {have} partitions and allows {max}; {requested} more are too many \

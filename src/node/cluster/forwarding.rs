@@ -12,8 +12,8 @@ use crate::node::link::{Channel, LinkError, PeerMethod};
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Cluster {
-    /// Sends a Kafka request, without its length, to the broker of another node. `None` without a response; the
-    /// request may have had its effect.
+    /// Sends a Kafka request (no length prefix) to `node`, through a peer if necessary, and returns the response.
+    /// `None` if the node is unreachable or the call fails or times out; the request may still have taken effect.
     pub async fn call_broker(
         &self,
         node: NodeId,
@@ -35,8 +35,8 @@ impl Cluster {
             .await
     }
 
-    /// Passes on a request of [`Self::call_broker`]. `None` if the payload is truncated or the call
-    /// to the target node fails.
+    /// Forwards a peer's [`Self::call_broker`] request to its target node and returns the response. `None` if the
+    /// payload is truncated or the call fails.
     pub(super) async fn forward_to_broker(&self, mut payload: Bytes) -> Option<Bytes> {
         let node = NodeId(payload.try_get_u64().ok()?);
         let response = self.send_frame(node, PeerMethod::Broker, payload, FORWARD_TIMEOUT);
@@ -56,7 +56,7 @@ impl Cluster {
             .await
     }
 
-    /// A peer that reaches both this node and `target`.
+    /// A peer that reaches both this node and `target`, and so can forward requests; `None` if there is none.
     pub(super) fn peer_reaching(&self, target: NodeId) -> Option<NodeId> {
         let table = self.context.peers.borrow();
         let mut others = table.peers.iter().filter(|(node, _)| **node != target);

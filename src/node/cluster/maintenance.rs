@@ -20,9 +20,8 @@ use crate::node::metadata::Command;
 /// Timeout of a metadata change. A later tick proposes a failed change again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs until the node shuts down. `ticks` triggers the periodic work of all replicas. `noop_term`
-/// is the term of the last metadata leader that has committed its first entry (a no-op). A leader
-/// is announced only after this commit.
+/// Announces leaders and sends the `ticks` that trigger the periodic work of all replicas, until the node shuts down. A
+/// metadata leader is announced only once `noop_term` shows that it has committed the first entry of its term.
 pub async fn run_node_maintenance(
     cluster: Cluster,
     ticks: watch::Sender<u64>,

@@ -84,8 +84,8 @@ fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Waits until no partition of these deleted topics can commit records, for [`defaults::FENCING_TIMEOUT`] at
-    /// most. A majority of the voters may lack the deletion.
+    /// Waits until the recently deleted topics that `is_wanted` selects can no longer commit records, for at most
+    /// [`defaults::FENCING_TIMEOUT`]. Until then, a majority of their voters may not have applied the deletion.
     pub async fn wait_until_closed(&self, is_wanted: impl Fn(&TopicImage) -> bool) {
         let image = self.image();
         for deleted in &image.recently_deleted {
@@ -134,11 +134,14 @@ impl Cluster {
         self.controller().is_some_and(reaches)
     }
 
+    /// Whether this node has caught up with the metadata log since it started or last lost contact with the metadata
+    /// group. If not, it is fenced: its replicas reject appends.
     pub fn is_metadata_current(&self) -> bool {
         *self.context.is_metadata_current.borrow()
     }
 
-    /// Whether a read barrier succeeds. Gives up as soon as the metadata leader is out of reach.
+    /// Waits until this node has applied all committed metadata. Returns `false` if that fails or times out, and at
+    /// once if the metadata leader is unknown or out of reach.
     pub async fn confirm_metadata(&self) -> bool {
         let Some(leader) = self.controller() else {
             return false;
@@ -148,8 +151,8 @@ impl Cluster {
             .is_some()
     }
 
-    /// Whether a read barrier succeeds with a read index that a peer gets from the metadata leader. It serves one
-    /// request and does not end a fence, because this node still gets no changes.
+    /// Waits until this node has applied all committed metadata, using a read index that a peer gets from the leader.
+    /// Returns whether that succeeded. A fenced node stays fenced, because it still gets no changes.
     pub async fn confirm_metadata_through_peer(&self) -> bool {
         let last_known = self.context.leaders.get(GroupId::METADATA);
         let Some(peer) = last_known.and_then(|info| self.peer_reaching(info.leader?)) else {
@@ -169,7 +172,7 @@ impl Cluster {
             .await
     }
 
-    /// Repeats [`Self::confirm_metadata`] until it succeeds, for `timeout` but at least for a tick.
+    /// Retries [`Self::confirm_metadata`] for up to `timeout` (at least one tick). Returns whether it succeeded.
     pub async fn confirm_metadata_within(&self, timeout: Duration) -> bool {
         let (mut leaders, mut ticks) = (self.watch_leaders(), self.context.ticks.clone());
         let confirmed = async {
@@ -186,14 +189,14 @@ impl Cluster {
         tokio::time::timeout(timeout, confirmed).await == Ok(true)
     }
 
-    /// Ends the fence if a read barrier succeeds.
+    /// Waits until this node has applied all committed metadata. On success, the node is no longer fenced.
     pub(super) async fn catch_up_with_metadata(&self) {
         if self.confirm_metadata().await {
             self.context.is_metadata_current.send_replace(true);
         }
     }
 
-    /// Fences this node until [`Self::catch_up_with_metadata`] succeeds.
+    /// Fences this node, so that its replicas reject appends, until [`Self::catch_up_with_metadata`] succeeds.
     pub(super) fn set_metadata_outdated(&self) {
         self.context
             .is_metadata_current

@@ -119,6 +119,7 @@ impl Cluster {
         &self.spec
     }
 
+    /// This node's connections to its peers.
     pub fn links(&self) -> &Links {
         &self.links
     }
@@ -127,10 +128,12 @@ impl Cluster {
         &self.tasks
     }
 
+    /// The last announced leader of each Raft group.
     pub fn leaders(&self) -> &LeaderTable {
         &self.context.leaders
     }
 
+    /// A snapshot of the cluster metadata that this node has applied so far.
     pub fn image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.context.images.borrow())
     }
@@ -193,8 +196,8 @@ impl Cluster {
             .all(|node| peers.reaches(self.spec.node, *node))
     }
 
-    /// The controller in responses to clients. If this node reaches no majority, it reports no
-    /// controller, so that clients ask another broker, whose metadata is up to date.
+    /// The controller to report to clients. `None` if it is unknown, or if this node reaches no majority, so that
+    /// clients ask another broker, whose metadata is up to date.
     pub fn advertised_controller(&self) -> Option<NodeId> {
         let leader = self.advertised_leadership(GroupId::METADATA).leader;
         leader.filter(|_| self.reaches_most_nodes())

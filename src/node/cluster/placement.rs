@@ -21,8 +21,8 @@ pub struct ReplicaPlacer {
 }
 
 impl ReplicaPlacer {
-    /// The nodes of the next partition's replicas: `factor` nodes, or all nodes if the cluster has
-    /// fewer.
+    /// Chooses the replicas of the next partition, with the preferred leader first: `factor` nodes, or all nodes if the
+    /// cluster has fewer. Prefers live nodes.
     pub fn next(&mut self, factor: usize) -> Vec<NodeId> {
         let first = self.first();
         let at = self.nodes.iter().position(|node| *node == first);

@@ -164,8 +164,8 @@ impl Cluster {
         handed.map_err(|why| refused(why.to_string()))
     }
 
-    /// Transfers a partition that this node leads to its preferred leader. The error says why that
-    /// node cannot lead now.
+    /// Transfers a partition's leadership from this node to its preferred leader. Fails if this node does not lead, or
+    /// if the preferred leader is behind, declines or is not elected in time.
     pub async fn hand_to_preferred(&self, id: GroupId) -> Result<(), HandoverError> {
         let group = self.groups.get(id).filter(|group| group.status().leads);
         let group = group.ok_or(HandoverError::NotLeader)?;

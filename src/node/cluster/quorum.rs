@@ -46,7 +46,7 @@ impl Cluster {
         state.map_err(|_| no_leader)
     }
 
-    /// Returns `None` if this node does not lead the metadata group.
+    /// The metadata group's term, high watermark and voter progress. `None` if this node does not lead that group.
     pub fn led_quorum(&self) -> Option<QuorumState> {
         let group = self.groups.get(GroupId::METADATA)?;
         let status = group.status();

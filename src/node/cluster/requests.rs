@@ -89,7 +89,8 @@ impl PeerCall for TopicUpdate {
     type Response = ();
 }
 
-/// Handles a request of a peer. Fails with [`PeerError::Starting`] while `cluster` is `None`.
+/// Handles a peer's request and returns the encoded response. Fails while `cluster` is `None` (the node is starting),
+/// if the request is malformed or cannot be forwarded, or if this node lacks the leadership or metadata for it.
 pub async fn handle_request(
     cluster: Option<Cluster>,
     from: NodeId,

@@ -14,7 +14,7 @@ use crate::node::storage::SpaceLevel;
 /// If a peer does not respond within this time, it gets no partitions.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Measures the disk space regularly, until the node shuts down.
+/// Measures the disk space on every tick and hands over partition leaderships while it is low, until shutdown.
 pub async fn run_space(cluster: Cluster) {
     let mut ticks = cluster.context.ticks.clone();
     let mut before = SpaceLevel::Enough;

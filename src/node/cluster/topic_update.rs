@@ -25,7 +25,8 @@ pub struct TopicUpdate {
 }
 
 impl Cluster {
-    /// Waits until every live node knows the update. Fails with `RequestTimedOut` at `deadline`.
+    /// Waits until every live node has applied a topic change and knows the leaders of its new partitions. Fails with
+    /// `RequestTimedOut` at `deadline`.
     pub async fn await_update(
         &self,
         update: &TopicUpdate,
@@ -55,7 +56,8 @@ impl Cluster {
         }
     }
 
-    /// Whether this node learns of the update within `timeout`.
+    /// Waits until this node has applied a topic change and knows the leaders of its new partitions. Returns `false`
+    /// after `timeout` or at shutdown.
     pub async fn update_known(&self, update: &TopicUpdate, timeout: Duration) -> bool {
         let mut leaders = self.watch_leaders();
         let mut image = self.watch_image();

@@ -21,7 +21,7 @@ pub struct GroupCoordinators {
 }
 
 impl GroupCoordinators {
-    /// Starts nothing: a coordinator starts with the first request or with
+    /// Creates this node's set of group coordinators. Each starts later, with its first request or with
     /// [`GroupCoordinators::run`].
     pub fn new(cluster: Cluster) -> Self {
         let (settings, nodes) = (&cluster.spec().settings, cluster.spec().node_ids().len());

@@ -43,8 +43,8 @@ struct LocalShard<M: StateMachine> {
 }
 
 impl<M: StateMachine> HostedCoordinators<M> {
-    /// `create` makes the state of an empty log. Starts nothing: a coordinator starts with the first
-    /// request or with [`HostedCoordinators::all`].
+    /// Creates this node's set of coordinators for `topic`. `create` builds a coordinator's empty state. Each starts
+    /// later, with its first request or with [`HostedCoordinators::all`].
     pub fn new(cluster: Cluster, topic: InternalTopic, create: fn(&Cluster) -> M) -> Self {
         Self {
             cluster,
@@ -57,7 +57,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
         }
     }
 
-    /// Runs work until [`HostedCoordinators::close`].
+    /// Runs `work` until it finishes or [`HostedCoordinators::close`] cancels it.
     pub async fn run_until_closed(&self, work: impl Future<Output = ()>) {
         self.stop.run_until_cancelled(work).await;
     }
@@ -83,14 +83,15 @@ impl<M: StateMachine> HostedCoordinators<M> {
         self.coordinator_of(partition_of(key, topic.partitions.len() as u32))
     }
 
-    /// [`Self::coordinator_for`] for a partition of the internal topic.
+    /// Returns the coordinator of a partition of the internal topic, and starts it if necessary. Fails with
+    /// `NotCoordinator` if this node has no replica of the partition.
     pub fn coordinator_of(&self, partition: u32) -> CoordinatorLookup<M, Partition> {
         let replica = self.cluster.partition(self.topic.name, partition as i32);
         let replica = replica.map_err(|_| ResponseError::NotCoordinator)?;
         Ok(self.start(partition, replica))
     }
 
-    /// The partition of the internal topic that stores a key. Creates the topic if it is missing.
+    /// The internal topic's name and the index of the partition that stores `key`. Creates the topic if it is missing.
     /// Fails with `CoordinatorNotAvailable` if it cannot be created.
     pub async fn partition_for(&self, key: &str) -> Result<(String, i32), ResponseError> {
         let topic = self.topic.get_or_create(&self.cluster).await;
@@ -143,8 +144,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
         self.running()
     }
 
-    /// Finds the leaders of the partitions that store these keys. Creates the topic if it is
-    /// missing, and waits up to [`limits::LEADER_WAIT`] for missing leaders.
+    /// Returns one FindCoordinator entry per key: the leader of the key's partition, or an error code. Creates the
+    /// internal topic if it is missing, and waits up to [`limits::LEADER_WAIT`] for missing leaders.
     pub async fn find(&self, keys: &[StrBytes]) -> Vec<Coordinator> {
         let topic = match self.topic.get_or_create(&self.cluster).await {
             Ok(topic) => topic,

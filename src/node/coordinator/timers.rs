@@ -23,7 +23,7 @@ impl Timers {
         due.map(|(_, key)| key.clone()).collect()
     }
 
-    /// Replaces the deadline of a key.
+    /// Replaces the deadline of a key; `None` cancels its timer.
     pub fn arm(&mut self, key: &str, deadline: Option<Instant>) {
         if self.armed.get(key).copied() == deadline {
             return;

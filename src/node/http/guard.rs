@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 
 pub const LOCAL_ONLY: &str = "only requests to localhost, 127.0.0.1 or [::1] are allowed";
 
-/// Accepts a request if its `Host`, and its `Origin` if it has one, name this machine.
+/// Middleware that responds with 403 unless the request's `Host`, and its `Origin` if any, name this machine.
 pub async fn local_only(request: Request, next: Next) -> Response {
     if is_local(request.headers()) {
         return next.run(request).await;

@@ -35,7 +35,7 @@ pub struct StatusSources {
     pub started: Instant,
 }
 
-/// Serves one listener. Does not return.
+/// Serves the node's HTTP endpoints, such as status and metrics, on `listener`. Does not return.
 pub async fn serve(listener: TcpListener, sources: StatusSources) {
     serve_router(listener, router(sources)).await;
 }

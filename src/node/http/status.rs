@@ -13,6 +13,7 @@ use crate::node::retry;
 use crate::node::storage::SpaceLevel;
 
 impl StatusSources {
+    /// Collects the node's current status: readiness, metadata group, peer links and partition replicas.
     pub fn status(&self) -> NodeStatus {
         let cluster = &self.cluster;
         let spec = cluster.spec();

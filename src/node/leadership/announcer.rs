@@ -23,6 +23,7 @@ impl Announcer {
         }
     }
 
+    /// Whether this node has announced itself as the group's leader and has not stepped down since.
     pub fn leads(&self) -> bool {
         self.last.is_some()
     }

@@ -63,7 +63,7 @@ impl GossipSender {
         self.send(peers, message);
     }
 
-    /// Does not wait for delivery. An empty list of leaders is not sent.
+    /// Sends `message` to `peers` without waiting for delivery. An empty list of leaders is not sent.
     pub fn send(&self, peers: impl IntoIterator<Item = NodeId>, message: &GossipMessage) {
         if matches!(message, GossipMessage::Leaders(leaders) if leaders.is_empty()) {
             return;

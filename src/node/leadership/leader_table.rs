@@ -29,13 +29,14 @@ pub struct LeaderInfo {
 }
 
 impl LeaderInfo {
-    /// Whether the leader is up and its process is still the one that was elected.
+    /// Whether the leader is up and its process is still the one that was elected. `me` is this node and its process.
     pub fn is_valid(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
         let is_up = |leader| peers.peers.get(&leader).is_none_or(|peer| peer.alive);
         self.is_same_process(me, peers) && self.leader.is_some_and(is_up)
     }
 
-    /// Whether the leader's process is still the one that was elected, as far as this node knows.
+    /// Whether the leader's process is still the one that was elected, as far as this node knows. `me` is this node and
+    /// its process. False if there is no leader.
     pub fn is_same_process(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
         let Some(leader) = self.leader else {
             return false;

@@ -48,10 +48,12 @@ pub enum PeerError {
 }
 
 impl PeerError {
+    /// The error for a message that cannot be decoded.
     pub fn malformed(cause: impl Display) -> Self {
         Self::Malformed(cause.to_string())
     }
 
+    /// The error for a request that its handler could not carry out.
     pub fn failed(cause: impl Display) -> Self {
         Self::Failed(cause.to_string())
     }
@@ -64,7 +66,8 @@ impl From<std::io::Error> for PeerError {
 }
 
 impl Links {
-    /// Sends a request on the control channel. Fails as [`Self::call`] does, or if the response is malformed.
+    /// Sends a typed request on the control channel and returns the decoded response. Fails if the connection is down
+    /// or breaks, the peer returns an error or a malformed response, or `timeout` passes.
     pub async fn ask<C: PeerCall>(
         &self,
         to: NodeId,
@@ -84,7 +87,7 @@ pub fn encode(message: &impl Serialize) -> Bytes {
         .into()
 }
 
-/// Fails with [`PeerError::Malformed`] if the payload is not a `T`.
+/// Deserializes from `MessagePack`. Fails with [`PeerError::Malformed`] if the payload is not a `T`.
 pub fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T, PeerError> {
     rmp_serde::from_slice(payload).map_err(PeerError::malformed)
 }

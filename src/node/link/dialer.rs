@@ -252,6 +252,7 @@ fn is_rejection(code: Code) -> bool {
     )
 }
 
+/// The message of the innermost source of `error`; for an I/O error, only its kind.
 pub fn root_cause(error: &(dyn Error + 'static)) -> String {
     let mut cause = error;
     while let Some(deeper) = cause.source() {

@@ -43,10 +43,12 @@ pub fn message(kind: Kind, call: u64, method: PeerMethod, group: GroupId, payloa
     }
 }
 
+/// Builds the successful response to the request with the number `call`.
 pub fn reply(call: u64, payload: Bytes) -> Frame {
     bare(Kind::Reply, call, payload)
 }
 
+/// Builds the error response to the request with the number `call`.
 pub fn failure(call: u64, error: &PeerError) -> Frame {
     bare(Kind::Failure, call, super::encode(error))
 }
@@ -60,7 +62,7 @@ fn bare(kind: Kind, call: u64, payload: Bytes) -> Frame {
     }
 }
 
-/// The size of a frame, as counted for the limits of queues, batches and concurrent requests.
+/// The size of a frame in bytes, with overhead, as counted for the limits of queues, batches and concurrent requests.
 pub fn weight(frame: &Frame) -> usize {
     frame.payload.len() + FRAME_OVERHEAD
 }

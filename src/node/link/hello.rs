@@ -91,7 +91,7 @@ impl LocalIdentity {
         }
     }
 
-    /// This node's HELLO, encoded.
+    /// Encodes this node's handshake message (HELLO) for the peer `to`. `attempt` numbers the connection attempt.
     pub fn hello(&self, to: NodeId, channel: Channel, attempt: u64) -> Vec<u8> {
         let hello = Hello {
             node: self.node.0,

@@ -162,6 +162,7 @@ impl Links {
         }
     }
 
+    /// Watches the failure detector's view of the peers, such as which are up.
     pub fn peers(&self) -> watch::Receiver<PeerTable> {
         self.state.peers.subscribe()
     }

@@ -60,8 +60,8 @@ impl PeerLink {
         lock(&self.control).clone()
     }
 
-    /// Returns the outgoing stream of a channel, and opens the bulk stream if necessary. Fails if
-    /// there is no control stream, because the peer then counts as unreachable.
+    /// Returns the outgoing stream of a channel, and opens the bulk stream if necessary. Fails if there is no control
+    /// stream (the peer then counts as unreachable), or if the bulk stream cannot be opened.
     pub async fn stream(&self, channel: Channel) -> Result<Arc<RpcStream>, LinkError> {
         let down = LinkError::Down(self.peer.id);
         let control = self.control().ok_or(down.clone())?;
@@ -84,6 +84,7 @@ impl PeerLink {
         settled.ok()?.stream.clone()
     }
 
+    /// Stores the outgoing stream of a channel; `None` marks the channel as disconnected.
     pub fn set_stream(&self, channel: Channel, stream: Option<Arc<RpcStream>>) {
         match channel {
             Channel::Control => *lock(&self.control) = stream,

@@ -72,8 +72,8 @@ impl RpcStream {
         }
     }
 
-    /// Delivers responses to the calls that wait for them. An error is a protocol violation, after
-    /// which the stream must be closed.
+    /// Delivers responses to the calls that wait for them. Fails if a frame is not a response. That is a protocol
+    /// violation, after which the stream must be closed.
     pub fn deliver(&self, batch: Batch) -> Result<(), &'static str> {
         let mut calls = self.calls();
         for frame in batch.frames {

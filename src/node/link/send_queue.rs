@@ -44,13 +44,14 @@ struct Queue {
 }
 
 impl SendQueue {
+    /// Returns an empty queue, and the stream that yields its frames in batches.
     pub fn new() -> (Self, FrameBatchStream) {
         let sender = Self::default();
         let queue = Arc::clone(&sender.queue);
         (sender, FrameBatchStream { queue })
     }
 
-    /// Fails if the queue is closed or full. An empty queue accepts a frame of any size.
+    /// Queues a frame for sending. Fails if the queue is closed or full. An empty queue accepts a frame of any size.
     pub fn push(&self, frame: Frame) -> Result<(), SendError> {
         let weight = frame::weight(&frame);
         let mut queue = lock(&self.queue);

@@ -35,7 +35,8 @@ struct FinishedRequest {
 }
 
 impl Session {
-    /// The session cancels `close` when it ends, which closes the connection.
+    /// Creates a session that passes a peer's requests to `handler` and its responses to `queue`. The session cancels
+    /// `close` when it ends, which closes the connection.
     pub fn new(
         handler: Arc<dyn PeerHandler>,
         peer: PeerHello,
@@ -52,7 +53,7 @@ impl Session {
         }
     }
 
-    /// Serves until the stream ends or the peer violates the protocol.
+    /// Handles the peer's requests until the stream ends or the peer violates the protocol.
     pub async fn run(mut self, mut requests: Streaming<Batch>) {
         let reason = loop {
             let served = tokio::select! {

@@ -158,8 +158,8 @@ impl SharedLinks {
         }
     }
 
-    /// Records that the node's main threads are running, and logs a warning if they were busy for
-    /// long.
+    /// Records that the node's main threads are running, and logs a warning if they were busy for long. Does not
+    /// return.
     pub async fn watch_main_threads(&self) {
         loop {
             let due = Instant::now() + defaults::PING_EVERY;
@@ -177,7 +177,7 @@ impl SharedLinks {
         main_ran_at.expect("no holder of this lock panics")
     }
 
-    /// Sends pings and checks the ping timeouts, on the thread of the ping connections.
+    /// Sends pings and checks the ping timeouts, on the thread of the ping connections. Does not return.
     pub async fn run_timer(&self) {
         loop {
             let next = self.wake().next;
@@ -197,6 +197,7 @@ impl SharedLinks {
         wake
     }
 
+    /// Locks the failure detector.
     pub fn detector(&self) -> MutexGuard<'_, Detector> {
         self.detector.lock().expect("the detector does not panic")
     }

@@ -39,6 +39,7 @@ pub struct ListChange {
 }
 
 impl ConfigChange {
+    /// Changes `configs`: replaces all of them, or applies each incremental operation.
     pub fn apply(self, configs: &mut BTreeMap<String, String>) {
         match self {
             Self::Replace(all) => *configs = all,

@@ -164,7 +164,7 @@ impl MetadataImage {
         }
     }
 
-    /// The configs of a topic that apply on a broker.
+    /// The effective configs of a topic on `broker`: its own, the broker's dynamic ones, and the static `settings`.
     pub fn topic_configs<'a>(
         &'a self,
         topic: &'a TopicImage,
@@ -173,10 +173,12 @@ impl MetadataImage {
         TopicConfigs::new(&topic.configs, self.dynamic_configs(broker), settings)
     }
 
+    /// The topic with this name; `None` if it does not exist.
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(name)
     }
 
+    /// The topic with this id, found by a linear search; `None` if it does not exist.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.values().find(|topic| topic.id == id)
     }
@@ -205,6 +207,7 @@ impl MetadataImage {
         partitions.filter(|(_, loss)| !loss.is_none())
     }
 
+    /// The partition of a Raft group; `None` if the topic or the partition does not exist.
     pub fn partition(&self, id: GroupId) -> Option<&PartitionImage> {
         self.topic_by_id(id.topic)?
             .partitions

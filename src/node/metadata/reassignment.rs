@@ -22,6 +22,7 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    /// The replicas, followed by the extra voter if there is one.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.replicas.iter().copied().chain(self.extra_voter)
     }
@@ -50,10 +51,12 @@ pub struct Reassignment {
 }
 
 impl Reassignment {
+    /// Whether a move of the partition's replicas is in progress.
     pub fn is_active(&self) -> bool {
         self.original.is_some() || !self.adding.is_empty() || !self.removing.is_empty()
     }
 
+    /// Whether nothing is recorded, neither of a current move nor of an earlier one.
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -68,7 +71,7 @@ impl PartitionImage {
         self.replicas.iter().chain(hidden).copied()
     }
 
-    /// The member id of one of [`Self::nodes`].
+    /// The Raft member id of the replica on `node`, which must be one of [`Self::nodes`].
     pub fn member(&self, node: NodeId) -> MemberId {
         let added = self.reassignment.members.get(&node).copied();
         added.unwrap_or(MemberId::new(node, 0))
@@ -100,7 +103,7 @@ impl PartitionImage {
         self.reassignment.original == Some(self.target())
     }
 
-    /// Starts a move, or changes its target. `at` is the index in the metadata log.
+    /// Starts a reassignment to `target`, or redirects the current one. `at` is the index in the metadata log.
     pub fn move_to(&mut self, target: &Assignment, at: u64) {
         let (original, before) = (self.original(), self.nodes().collect::<Vec<_>>());
         let moves = &mut self.reassignment;

@@ -34,6 +34,7 @@ pub struct AppliedState {
 }
 
 impl PartitionApplier {
+    /// Returns the applier, and the handles through which other tasks read the state that it has applied.
     pub fn new(log: GroupLog) -> (Self, AppliedState) {
         let machine = Self {
             producers: SharedProducers::default(),

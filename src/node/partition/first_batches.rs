@@ -19,7 +19,8 @@ const RESEND_WINDOW: Duration = Duration::from_secs(10);
 pub struct FirstBatches(HashMap<(i64, i16), (i32, Instant)>);
 
 impl FirstBatches {
-    /// Returns whether an unknown producer may begin with this batch. If not, remembers the batch.
+    /// Whether an unknown producer may begin with this batch. Its first attempt is rejected and remembered. Within
+    /// [`RESEND_WINDOW`], a batch with the same or an earlier sequence number is then accepted.
     pub fn may_begin(&mut self, key: &BatchKey, now: Instant) -> bool {
         self.0
             .retain(|_, (_, at)| now.saturating_duration_since(*at) < RESEND_WINDOW);

@@ -196,6 +196,7 @@ impl Partition {
         &self.topic.name
     }
 
+    /// The partition's number within its topic.
     pub fn index(&self) -> i32 {
         self.index
     }
@@ -249,6 +250,7 @@ impl Partition {
         self.appending.clone()
     }
 
+    /// This replica's current offsets, such as log start, last stable offset, high watermark and log end.
     pub fn offsets(&self) -> Offsets {
         let applied = *self.offsets.borrow();
         let log = self.group.log();
@@ -330,8 +332,8 @@ impl Partition {
             .await
     }
 
-    /// As [`Self::read`], but returns only what a consumer with this isolation may read. From the
-    /// last stable offset to the high watermark, that is nothing. It fails in the same cases.
+    /// As [`Self::read`], but `ReadCommitted` stops at the last stable offset. Fails if `from` is below the log start
+    /// or above the high watermark, or if the log cannot be read.
     pub async fn read_isolated(
         &self,
         from: i64,

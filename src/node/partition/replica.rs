@@ -100,7 +100,7 @@ impl Replica {
         self.appending.subscribe()
     }
 
-    /// Runs until the Raft group shuts down.
+    /// Proposes batches, tracks leadership and runs periodic work, until the Raft group shuts down.
     pub async fn run(mut self, mut proposer: Proposer) {
         let mut status = self.group.watch_status();
         let mut peers = self.context.peers.clone();

@@ -71,8 +71,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Returns what [`Self::append_in_transaction`] needs. If the transaction is not open here, the
-    /// caller asks the coordinator between the two calls.
+    /// Captures the producer's transaction state, so that [`Self::append_in_transaction`] can detect a later marker. If
+    /// the transaction is not open here, the caller asks the coordinator between the two calls.
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         self.producers().transaction_guard(producer_id)
     }
@@ -94,6 +94,7 @@ impl Partition {
         self.producers().states().collect()
     }
 
+    /// A live handle for looking up this partition's aborted transactions by offset range.
     pub fn aborted_transactions(&self) -> AbortedTransactions {
         AbortedTransactions(Arc::clone(&self.producers))
     }

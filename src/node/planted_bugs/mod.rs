@@ -31,12 +31,15 @@ pub use enabled::{plant, planted};
 mod disabled {
     use super::{Bug, NodeSpec};
 
+    /// Does nothing: this build has no planted bugs.
     pub const fn plant(_: &NodeSpec) {}
 
+    /// Always false: this build has no planted bugs.
     pub const fn planted(_: Bug) -> bool {
         false
     }
 
+    /// Always false: only builds with planted bugs check for a `quota` file here.
     pub const fn has_quota() -> bool {
         false
     }
@@ -216,7 +219,8 @@ pub fn withholds_producer_ids() -> bool {
 /// With the bug `unknown-id-after-restart`, leaders reject the producer ids from this one on.
 pub const FIRST_UNKNOWN_ID: i64 = 1 << 60;
 
-/// Bugs `id-repeats-after-restart` and `unknown-id-after-restart`: the id that a new producer gets.
+/// Bugs `id-repeats-after-restart` and `unknown-id-after-restart`: the id that a new producer gets. Without these bugs,
+/// that is `allocated`.
 pub fn producer_id(allocated: i64) -> i64 {
     if planted(Bug::IdRepeatsAfterRestart) && is_restarted() {
         0
@@ -227,7 +231,8 @@ pub fn producer_id(allocated: i64) -> i64 {
     }
 }
 
-/// Bug `new-group-has-offsets`: what OffsetFetch returns for a partition without a committed offset.
+/// Bug `new-group-has-offsets`: what OffsetFetch returns for a partition without a committed offset. That is -1, or 0
+/// with the bug on a restarted node.
 pub fn no_offset() -> i64 {
     if planted(Bug::NewGroupHasOffsets) && is_restarted() {
         return 0;
@@ -235,7 +240,8 @@ pub fn no_offset() -> i64 {
     -1
 }
 
-/// Bug `offset-has-future-epoch`: the leader epoch that OffsetFetch returns with a committed offset.
+/// Bug `offset-has-future-epoch`: the leader epoch that OffsetFetch returns with a committed offset. That is `epoch`,
+/// or 1000 with the bug.
 pub fn committed_epoch(epoch: i32) -> i32 {
     if planted(Bug::OffsetHasFutureEpoch) {
         1000
@@ -298,7 +304,8 @@ pub fn kept_bytes(limit: i64) -> i64 {
     }
 }
 
-/// Bug `fetch-past-high-watermark`: the offset up to which consumers may read.
+/// Bug `fetch-past-high-watermark`: the offset up to which consumers may read. That is `high_watermark`, or `log_end`
+/// with the bug.
 pub fn readable(high_watermark: i64, log_end: i64) -> i64 {
     if planted(Bug::FetchPastHighWatermark) {
         log_end
@@ -307,7 +314,8 @@ pub fn readable(high_watermark: i64, log_end: i64) -> i64 {
     }
 }
 
-/// Bugs `index-ahead-of-log` and `index-behind`: the offset up to which records are indexed.
+/// Bugs `index-ahead-of-log` and `index-behind`: the offset up to which records are indexed. Without these bugs, that
+/// is `last_stable`.
 pub fn searchable(last_stable: i64, log_end: i64) -> i64 {
     const MISSING: i64 = 10;
     if planted(Bug::IndexAheadOfLog) {
@@ -331,7 +339,8 @@ pub fn loses_split() -> bool {
     planted(Bug::SplitDropped) && SPLITS.is_nth(3)
 }
 
-/// Bug `high-watermark-regresses`: the high watermark in a fetch response.
+/// Bug `high-watermark-regresses`: the high watermark in a fetch response. With the bug, every 50th call lowers it by
+/// up to 10.
 pub fn reported_high_watermark(high_watermark: i64) -> i64 {
     static RESPONSES: TriggerCounter = TriggerCounter::new();
     if planted(Bug::HighWatermarkRegresses) && RESPONSES.is_nth(50) {
@@ -340,7 +349,8 @@ pub fn reported_high_watermark(high_watermark: i64) -> i64 {
     high_watermark
 }
 
-/// Bug `group-offset-rewinds`: a committed consumer offset that the group coordinator loads.
+/// Bug `group-offset-rewinds`: a committed consumer offset that the group coordinator loads. That is `offset`, or up to
+/// 10 less with the bug.
 pub fn loaded_offset(offset: i64) -> i64 {
     if planted(Bug::GroupOffsetRewinds) {
         return (offset - 10).max(0);
@@ -348,14 +358,14 @@ pub fn loaded_offset(offset: i64) -> i64 {
     offset
 }
 
-/// Bug `open-transaction-forgotten`: the first offset of an open transaction, as it is stored with a
-/// segment. Always `None` with the bug.
+/// Returns `first_offset`, the start of an open transaction, to be stored with a segment. Returns `None` instead with
+/// the bug `open-transaction-forgotten`.
 pub fn stored_transaction(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::OpenTransactionForgotten))
 }
 
-/// Bug `last-stable-offset-ignored`: the smallest first offset of an open transaction. Always `None`
-/// with the bug.
+/// Returns `first_offset`, the start of the oldest open transaction. Returns `None` instead with the bug
+/// `last-stable-offset-ignored`.
 pub fn first_unstable(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::LastStableOffsetIgnored))
 }
@@ -373,6 +383,7 @@ pub fn found_metadata(last: Option<u64>) {
     HISTORY.store(last.unwrap_or(0), Ordering::Relaxed);
 }
 
+/// Whether the metadata log had entries beyond index 0 when this process started, so the node has run before.
 pub fn is_restarted() -> bool {
     HISTORY.load(Ordering::Relaxed) > 0
 }
@@ -382,12 +393,14 @@ pub fn forgets_topic(index: u64) -> bool {
     planted(Bug::TopicLostOnRestart) && index <= HISTORY.load(Ordering::Relaxed)
 }
 
-/// Bug `epoch-stays`: the leader epoch that is written into the batches of an entry.
+/// Bug `epoch-stays`: the leader epoch that is written into the batches of an entry. That is `epoch`, or 1 with the
+/// bug.
 pub fn stamped_epoch(epoch: i32) -> i32 {
     if planted(Bug::EpochStays) { 1 } else { epoch }
 }
 
-/// Bug `metadata-disagrees`: the replicas of a partition in a metadata response.
+/// Bug `metadata-disagrees`: the replicas of a partition in a metadata response. With the bug, one node omits the last
+/// replica.
 pub fn reported_replicas<'a>(spec: &NodeSpec, replicas: &'a [NodeId]) -> &'a [NodeId] {
     match replicas {
         [rest @ .., _] if planted(Bug::MetadataDisagrees) && is_last(spec) => rest,

@@ -46,8 +46,8 @@ pub fn diverged(batches: Bytes) -> Bytes {
     stored.collect::<Vec<_>>().concat().into()
 }
 
-/// Flips a bit in the last value of a batch; `None` if that value is empty or the batch is
-/// compressed.
+/// Returns a copy of the batch with a bit flipped in its last value. `None` if that value is null or empty, or the
+/// batch is compressed or malformed.
 pub fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
     let all = records::records(batch).ok()?;
     let value = all
@@ -64,8 +64,8 @@ pub fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
     Some(wrong.freeze())
 }
 
-/// Removes the last record; its offset and sequence number stay in use. `None` if the batch is
-/// compressed.
+/// Returns a copy of the batch without its last record, whose offset and sequence number stay in use. `None` if the
+/// batch is compressed, empty or malformed.
 pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     let header = BatchHeader::parse(batch).ok()?;
     if header.compression().ok()? != Compression::None {
@@ -89,7 +89,7 @@ pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     records::records(&cut).ok().map(|_| cut)
 }
 
-/// Removes the producer id and the sequence number, which are not valid in another partition.
+/// Returns a copy of the batch without the producer id and sequence number, which are not valid in another partition.
 pub fn without_producer(batch: &Bytes) -> Bytes {
     let mut free = BytesMut::from(&batch[..]);
     free[PRODUCER].fill(0xff);

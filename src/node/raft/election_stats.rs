@@ -31,6 +31,7 @@ impl ElectionStats {
         self.won.load(Ordering::Relaxed)
     }
 
+    /// Adds one to [`Self::candidacies`].
     pub fn count_campaign(&self) {
         self.candidacies.fetch_add(1, Ordering::Relaxed);
     }
@@ -49,7 +50,7 @@ impl ElectionStats {
 pub struct LastCountedLeader(Option<(u64, NodeId)>);
 
 impl LastCountedLeader {
-    /// Counts the leader in `now`, once per term.
+    /// Counts the leader of the status `now` in `stats`, unless there is none or it was already counted for this term.
     pub fn see(&mut self, now: RaftStatus, me: NodeId, stats: &ElectionStats) {
         let Some(leader) = now.leader else { return };
         if self.0.replace((now.term, leader)) != Some((now.term, leader)) {

@@ -16,6 +16,7 @@ type Groups = HashMap<GroupId, Arc<RaftGroup>>;
 pub struct RaftGroups(watch::Sender<Groups>);
 
 impl RaftGroups {
+    /// Registers a started group. Panics if its id is already registered.
     pub fn insert(&self, group: Arc<RaftGroup>) {
         self.0.send_modify(|groups| {
             let old = groups.insert(group.id(), group);
@@ -30,6 +31,7 @@ impl RaftGroups {
         group
     }
 
+    /// The group with this id; `None` if it does not run on this node.
     pub fn get(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
         self.0.borrow().get(&id).cloned()
     }

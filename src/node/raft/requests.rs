@@ -18,8 +18,8 @@ use crate::node::storage::{CompactionPlan, SpaceLevel, decode_clock, decode_log_
 /// How long a request waits for a group that this node is about to start.
 const GROUP_WAIT: Duration = Duration::from_millis(500);
 
-/// Passes a peer's Raft request to its group. Fails if the payload is malformed, the addressed
-/// replica does not run on this node, or the replica returns an error.
+/// Passes a peer's Raft request to its group and returns the encoded response. Fails if the payload is malformed, the
+/// addressed replica does not run on this node, or the replica returns an error.
 pub async fn handle_request(
     groups: RaftGroups,
     method: PeerMethod,

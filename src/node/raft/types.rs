@@ -57,6 +57,7 @@ const NO_LEASE: u64 = 10 * 365 * 24 * 3_600_000;
 /// timeout is only for peers that hang.
 pub const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The openraft settings of every group, with its own elections, heartbeats and automatic snapshots turned off.
 pub fn raft_config() -> Arc<Config> {
     let config = Config {
         // openraft's timers are off. `election_timeout_min` limits how long a leadership transfer
@@ -88,10 +89,12 @@ pub fn raft_config() -> Arc<Config> {
     Arc::new(config.validate().expect("constants that openraft accepts"))
 }
 
+/// Converts a term and index to openraft's log id.
 pub fn log_id(at: LogPosition) -> LogId {
     LogId::new(CommittedLeaderId::new(at.term), at.index)
 }
 
+/// The term and index of openraft's log id.
 pub fn position(id: &LogId) -> LogPosition {
     LogPosition {
         term: **id.committed_leader_id(),
@@ -99,6 +102,7 @@ pub fn position(id: &LogId) -> LogPosition {
     }
 }
 
+/// Converts a stored vote to openraft's form.
 pub fn vote(saved: SavedVote) -> Vote {
     let mut vote = Vote::new(saved.term, saved.voted_for);
     vote.committed = saved.committed;
@@ -114,6 +118,7 @@ pub fn saved_vote(vote: &Vote) -> SavedVote {
     }
 }
 
+/// Converts openraft's entry to the form that storage keeps.
 pub fn log_entry(entry: Entry) -> LogEntry {
     let at = position(&entry.log_id);
     let payload = match entry.payload {
@@ -124,7 +129,7 @@ pub fn log_entry(entry: Entry) -> LogEntry {
     LogEntry { at, payload }
 }
 
-/// Returns `None` if the entry's membership cannot be read.
+/// Converts a stored entry to openraft's form. `None` if it has a membership that cannot be decoded.
 pub fn raft_entry(entry: LogEntry) -> Option<Entry> {
     let payload = match entry.payload {
         Payload::Blank => EntryPayload::Blank,
@@ -149,7 +154,7 @@ pub fn encode_voters(voters: &Voters) -> Bytes {
     words.into_iter().flat_map(u64::to_be_bytes).collect()
 }
 
-/// The reverse of [`encode_voters`]; `None` for all other bytes.
+/// Decodes a membership. `None` unless `bytes` is exactly what [`encode_voters`] writes.
 pub fn decode_voters(bytes: &[u8]) -> Option<Voters> {
     let mut words = bytes
         .chunks(8)

@@ -40,7 +40,8 @@ impl Word {
 }
 
 impl<'a> Highlighter<'a> {
-    /// Fails if a wildcard or regular expression of the query does not compile.
+    /// Creates a highlighter for the words of `options.query`. Fails if a wildcard or regular expression in it does not
+    /// compile.
     pub fn new(options: &'a Highlight) -> Result<Self, SearchError> {
         let mut words = Vec::new();
         collect(&options.query, &mut words)?;

@@ -22,7 +22,8 @@ pub enum ValueClass {
     Text,
 }
 
-/// Merges hits in the query's sort order and keeps at most `top`.
+/// Merges the hits of several shards, given as (shard index, hits), in the query's sort order. Returns the best
+/// `query.top`.
 pub fn merged(found: Vec<(usize, Vec<Hit>)>, query: &SearchQuery) -> Vec<ShardHit> {
     let mut all: Vec<ShardHit> = found
         .into_iter()
@@ -42,7 +43,8 @@ pub fn trim(mut found: Vec<&mut PartitionHits>, query: &SearchQuery) {
     }
 }
 
-/// Compares the sort keys of two hits, then their shards and offsets.
+/// Orders two (shard index, hit) pairs by the query's sort keys, or by descending score if it has none. Shard and
+/// offset break ties.
 pub fn compare(a: (usize, &Hit), b: (usize, &Hit), query: &SearchQuery) -> Ordering {
     let position = |(shard, hit): (usize, &Hit)| (shard, hit.offset);
     let by_position = position(a).cmp(&position(b));

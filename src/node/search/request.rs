@@ -34,6 +34,7 @@ pub enum Cost {
 pub const FEW: usize = 100;
 
 impl SearchQuery {
+    /// Classifies the query to choose its thread pool: heavy if it aggregates or wants more than `FEW` hits.
     pub fn cost(&self) -> Cost {
         if self.aggregations.is_some() || self.top > FEW {
             Cost::Heavy

@@ -83,6 +83,8 @@ struct StoredLog {
 }
 
 impl Checkpoint {
+    /// Returns the bytes of a checkpoint file whose replay starts at `wal_position`. Each of `groups` is a group's id,
+    /// its log state, and the sequence number of its last applied WAL record.
     pub fn encode<'a>(
         wal_position: WalPosition,
         groups: impl Iterator<Item = (GroupId, &'a LogView, u64)>,
@@ -98,7 +100,7 @@ impl Checkpoint {
         sealed::seal(MAGIC, &stored.encode_to_vec())
     }
 
-    /// Decodes the file, or returns what is wrong with it.
+    /// Decodes a checkpoint file. Fails if its header, checksum or content is invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self, FileDamage> {
         let body = sealed::unseal(MAGIC, bytes)?;
         let stored = StoredCheckpoint::decode(body)?;

@@ -5,12 +5,12 @@ use bytes::Bytes;
 /// Begins the data of a clock entry. The data is shorter than any record batch.
 const TAG: [u8; 4] = *b"time";
 
-/// The data of a clock entry. `now_ms` counts from the Unix epoch.
+/// Encodes the payload of a log entry that records the time `now_ms`, in ms since the Unix epoch.
 pub fn encode_clock(now_ms: i64) -> Bytes {
     Bytes::from([&TAG[..], &now_ms.to_be_bytes()].concat())
 }
 
-/// The time in the data of an entry. `None` if the entry has other data.
+/// The time in a clock entry's payload, in ms since the Unix epoch. `None` for any other payload.
 pub fn decode_clock(data: &[u8]) -> Option<i64> {
     let time = data.strip_prefix(&TAG)?;
     time.try_into().ok().map(i64::from_be_bytes)

@@ -124,6 +124,7 @@ fn start_threads(
 }
 
 impl StorageContext {
+    /// Locks and returns the logs of all Raft groups in this storage.
     pub fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<LogInner>>> {
         self.groups
             .lock()

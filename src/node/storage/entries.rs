@@ -162,6 +162,7 @@ pub struct BatchCollector {
 }
 
 impl BatchCollector {
+    /// Creates a collector for the record batches in `offsets`: at most `max_bytes`, but at least one batch.
     pub fn new(offsets: Range<i64>, max_bytes: usize) -> Self {
         Self {
             offsets,

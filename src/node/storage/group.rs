@@ -59,6 +59,7 @@ pub struct VisibleLog {
     removed: bool,
 }
 
+/// The directory of a group's log, relative to the storage directory.
 pub fn directory(id: GroupId) -> String {
     format!("groups/{id}")
 }
@@ -107,6 +108,7 @@ impl GroupLog {
         log.shared().queue.push(op, Urgency::Now)
     }
 
+    /// The state that all logs of the storage share, such as the disk and the write queue.
     pub fn shared(&self) -> &StorageContext {
         self.storage.shared()
     }
@@ -125,6 +127,7 @@ impl GroupLog {
         self.inner.id
     }
 
+    /// The log's Raft state: its vote, its last, purged and committed positions, and whether it may lack entries.
     pub fn state(&self) -> GroupState {
         let view = &self.inner.lock().view;
         GroupState {
@@ -136,6 +139,7 @@ impl GroupLog {
         }
     }
 
+    /// Which writes the remaining disk space still allows.
     pub fn space(&self) -> SpaceLevel {
         self.storage.space()
     }
@@ -174,8 +178,7 @@ impl GroupLog {
         shared.queue.push(op, urgency)
     }
 
-    /// Saves a vote. It is durable when `done` is called. Fails if the log was removed or the storage has
-    /// stopped.
+    /// Saves a vote. It is durable when `done` is called. Fails if the log was removed or the storage has stopped.
     pub fn save_vote(&self, vote: SavedVote, done: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         visible.view.vote = Some(vote);
@@ -183,9 +186,9 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Saves that the log may lack entries until it reaches `end`. If it has already reached `end`, or if
-    /// `end` is `None`, saves that the log is complete. Durable when `done` is called. Fails if the log was
-    /// removed or the storage has stopped.
+    /// Saves that the log may lack entries until it reaches `end`. If it has already reached `end`, or if `end` is
+    /// `None`, saves that the log is complete. Durable when `done` is called. Fails if the log was removed or the
+    /// storage has stopped.
     pub fn lost_up_to(&self, end: Option<LogPosition>, done: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         let change = match end {
@@ -264,9 +267,8 @@ impl GroupLog {
         Ok((row.end_offset(), row.end_position()))
     }
 
-    /// Removes the entries up to `upto`. Readers no longer see them; sealed segments are deleted later, as
-    /// whole files. The log start moves to the first remaining offset. Fails if `upto` is past the end of the
-    /// log.
+    /// Removes the entries up to `upto`. Readers no longer see them; sealed segments are deleted later, as whole files.
+    /// The log start moves to the first remaining offset. Fails if `upto` is past the end of the log.
     pub fn purge(&self, upto: LogPosition) -> io::Result<()> {
         let mut visible = self.lock()?;
         if visible.view.purged >= Some(upto) {
@@ -321,19 +323,18 @@ impl GroupLog {
             .ends_sealed_segment(index, segment_bytes)
     }
 
-    /// Stores a snapshot: `state` is the state after the entry `at`. It is durable on return. Fails if a file
-    /// cannot be written or synced.
+    /// Durably stores `state` as the snapshot after the entry `at`. Fails if a file cannot be written or synced.
     pub fn save_snapshot(&self, at: LogPosition, state: &[u8]) -> io::Result<()> {
         self.inner.snapshots.save(at, state)
     }
 
-    /// The newest snapshot. After a restart, the entries after it are applied again. `None` if there is no
-    /// such snapshot. Fails if it is damaged or cannot be read.
+    /// The newest snapshot's position and state. After a restart, the entries after it are applied again. `None` if
+    /// there is no snapshot. Fails if it is damaged or cannot be read.
     pub fn newest_snapshot(&self) -> io::Result<Option<(LogPosition, Bytes)>> {
         self.inner.snapshots.newest()
     }
 
-    /// The first snapshot at or after `at`, if there is one. Fails if it is damaged or cannot be read.
+    /// Position and state of the first snapshot at or after `at`, if any. Fails if it is damaged or unreadable.
     pub fn snapshot_from(&self, at: LogPosition) -> io::Result<Option<(LogPosition, Bytes)>> {
         self.inner.snapshots.from(at)
     }

@@ -39,7 +39,8 @@ pub struct IndexRow {
 }
 
 impl IndexRow {
-    /// `position` is where the entry's bytes start in the segment.
+    /// Builds the row of an entry that starts at byte `position` of its segment. `batch_seq` numbers the WAL batch with
+    /// the entry, and `unsynced` says that this batch was written without a sync.
     pub fn new(entry: &StoredEntry, position: u64, batch_seq: u64, unsynced: bool) -> Self {
         Self {
             at: entry.at,

@@ -300,6 +300,7 @@ impl Storage {
         }
     }
 
+    /// Which writes the remaining disk space still allows.
     pub fn space(&self) -> SpaceLevel {
         self.shared().disk.capacity.space()
     }
@@ -310,8 +311,8 @@ impl Storage {
         self.shared().disk.capacity.measure()
     }
 
-    /// The size of the file system, and how many bytes this node can still write. May block. Fails if the
-    /// file system does not report its size.
+    /// Returns (size of the file system, space that this node can still write), in bytes. May block. Fails if the file
+    /// system does not report its size.
     pub fn disk_space(&self) -> io::Result<(i64, i64)> {
         let capacity = &self.shared().disk.capacity;
         Ok((capacity.total()?, capacity.left().max(0)))

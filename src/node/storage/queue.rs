@@ -179,7 +179,7 @@ impl WriteQueue {
         matches!(self.inner().stop, Some(Stop::Closing))
     }
 
-    /// Fails if the storage has stopped.
+    /// Checks that the queue still accepts operations. Fails if the storage has stopped.
     pub fn check(&self) -> io::Result<()> {
         self.inner().check()
     }

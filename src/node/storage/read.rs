@@ -43,7 +43,8 @@ impl GroupLog {
             .await
     }
 
-    /// Like [`GroupLog::read_batches`], with the same errors, but without blocking.
+    /// Reads whole batches from the one that contains offset `from` to before `below`: at most `max_bytes`, but at
+    /// least one batch. Fails if a segment is damaged or cannot be read.
     pub async fn batches(&self, from: i64, below: i64, max_bytes: usize) -> io::Result<Bytes> {
         let _permit = BATCH_READS.acquire().await;
         self.read_async(move |reader| reader.batches(from, below, max_bytes))
@@ -145,7 +146,8 @@ impl GroupLog {
         visible.view.all_segments().map(|one| one.bytes).sum()
     }
 
-    /// The latest epoch at or below `epoch` and its end offset, as in Kafka's LeaderEpochFileCache.
+    /// The latest epoch at or below `epoch` and its end offset, as in Kafka's LeaderEpochFileCache. (-1, -1) for a
+    /// negative or future epoch.
     pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         let visible = self.inner.lock();
         let (view, log_start) = (&visible.view, visible.log_start());
@@ -169,8 +171,8 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The synchronous form of [`GroupLog::entries`]. Also fails as [`Self::files`] does if an entry is on
-    /// disk.
+    /// Reads the entries of an index range: at most `max_bytes` of payload, but at least one entry. Fails if a segment
+    /// is damaged or unreadable, or with `WouldBlock` if a memory-only reader needs the disk.
     pub fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         self.retry_if_truncated(|| {
             let Some(first) = self.log.lock().view.first_index() else {
@@ -267,7 +269,7 @@ impl Reader<'_> {
         Err(io::Error::new(io::ErrorKind::Interrupted, what))
     }
 
-    /// Fails with `WouldBlock` if this reader may only read from memory.
+    /// The cache of open segment files. Fails with `WouldBlock` if this reader may only read from memory.
     pub fn files(&self) -> io::Result<&SegmentFileCache> {
         self.files.ok_or(io::ErrorKind::WouldBlock.into())
     }

@@ -50,8 +50,8 @@ fn uncompacted(view: &LogView) -> impl Iterator<Item = &Segment> {
 }
 
 impl GroupLog {
-    /// Notes the time for segments without timestamps. Their age counts from the first call that sees them as
-    /// they are, where Kafka uses the time of the file.
+    /// Records `now_ms` as the time of new or grown segments that have no timestamps. Retention counts their age from
+    /// then, where Kafka uses the time of the file.
     pub fn date_segments(&self, now_ms: i64) {
         let visible = &mut *self.inner.lock();
         let segments = visible.view.compacted.iter().chain(kept(&visible.view));
@@ -62,8 +62,8 @@ impl GroupLog {
         visible.first_seen = ends.map(seen).collect();
     }
 
-    /// The log end, if every record has expired or `retention_bytes` is 0. The leader then moves the log
-    /// start there, because a purge cannot remove the unsealed segment.
+    /// The log end, if every record has expired or `retention_bytes` is 0; `None` otherwise, or if the log is empty.
+    /// The leader then moves the log start there, because a purge cannot remove the unsealed segment.
     pub fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
         let visible = self.inner.lock();
         let mut end = visible.log_start();

@@ -15,6 +15,7 @@ use super::disk::Disk;
 const VERSION: u32 = 1;
 const FRAME: usize = 24;
 
+/// The path of a file's redundant copy: `<path>.copy`.
 pub fn copy_name(path: &str) -> String {
     format!("{path}.copy")
 }
@@ -63,7 +64,7 @@ pub fn load<T>(
     Ok(wrong.map(Err))
 }
 
-/// Adds the header to `body`.
+/// Returns `body` preceded by a header with `magic`, the format version, the length and a checksum.
 pub fn seal(magic: [u8; 8], body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(FRAME + body.len());
     bytes.extend(magic);
@@ -75,7 +76,7 @@ pub fn seal(magic: [u8; 8], body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Returns the body of a file, or what is wrong with the file.
+/// Verifies the header that [`seal`] added and returns the body. Fails on a wrong magic, version, length or checksum.
 pub fn unseal(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], FileDamage> {
     let Some((frame, body)) = bytes.split_at_checked(FRAME) else {
         return Err(FileDamage::TooShort(bytes.len()));

@@ -64,6 +64,7 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
+    /// Creates a writer without logs. `oldest` is the number of the oldest WAL file still in use.
     pub fn new(
         disk: Arc<Disk>,
         file_cache: Arc<SegmentFileCache>,

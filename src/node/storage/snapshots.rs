@@ -85,8 +85,8 @@ impl SnapshotFiles {
         Ok((snapshots, damaged))
     }
 
-    /// Returns the report of a snapshot that an earlier read found damaged and renamed. `None` if there is
-    /// none. Fails if the directory cannot be listed.
+    /// A message that names a snapshot which an earlier read found damaged and renamed. `None` if there is none. Fails
+    /// if the directory cannot be listed.
     pub fn renamed(&self) -> io::Result<Option<String>> {
         let mut names = self.disk.list(&self.directory)?.into_iter();
         let name = names.find(|name| name.contains(&format!("{SUFFIX}.bad-")));
@@ -120,19 +120,20 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// `None` if there is no such snapshot. Fails if it is damaged or cannot be read.
+    /// Reads the newest snapshot's position and state. `None` if there is none. Fails if it is damaged or unreadable.
     pub fn newest(&self) -> io::Result<Option<(LogPosition, Bytes)>> {
         let newest = self.known().last_key_value().map(position_of);
         self.read_known(newest)
     }
 
-    /// The first snapshot at `at` or after it. `None` if there is no such snapshot. Fails if it is damaged or
-    /// cannot be read.
+    /// Reads the position and state of the first snapshot at or after `at`. `None` if there is none. Fails if it is
+    /// damaged or cannot be read.
     pub fn from(&self, at: LogPosition) -> io::Result<Option<(LogPosition, Bytes)>> {
         let first = self.known().range(at.index..).next().map(position_of);
         self.read_known(first)
     }
 
+    /// Whether there is a snapshot at exactly this index and term.
     pub fn has(&self, at: LogPosition) -> bool {
         self.known().get(&at.index) == Some(&at.term)
     }

@@ -25,6 +25,7 @@ pub struct StorageStats {
 }
 
 impl StorageStats {
+    /// Adds one disk sync to the latency histogram and the total sync time.
     pub fn add_sync(&mut self, took: Duration) {
         let us = took.as_micros() as u64;
         let bucket = SYNC_BOUNDS_US.partition_point(|bound| *bound < us);

@@ -11,6 +11,7 @@
 pub const PATH: &str = "wal/synced";
 const LEN: usize = 12;
 
+/// Encodes the number of the last synced WAL batch, followed by its checksum.
 pub fn encode(batch_seq: u64) -> [u8; LEN] {
     let mut bytes = [0; LEN];
     bytes[..8].copy_from_slice(&batch_seq.to_le_bytes());

@@ -23,6 +23,7 @@ pub struct TailEntry {
 pub struct Tail(VecDeque<TailEntry>);
 
 impl Tail {
+    /// Appends an entry. `group_seq` is the sequence number by which [`Self::evict`] removes it later.
     pub fn push(&mut self, row: IndexRow, payload: Bytes, group_seq: u64) {
         self.0.push_back(TailEntry {
             row,
@@ -36,13 +37,13 @@ impl Tail {
         self.0.front().map(|entry| entry.row.at.index)
     }
 
-    /// `None` if the entry with this log index is not in memory.
+    /// The entry with this log index. `None` if it is not in memory.
     pub fn get(&self, index: u64) -> Option<&TailEntry> {
         let at = index.checked_sub(self.first()?)?;
         self.0.get(at as usize)
     }
 
-    /// The first entry that ends after `offset`. `None` if the tail starts after `offset`.
+    /// The first entry that ends after `offset`. `None` if there is none, or if the tail starts after `offset`.
     pub fn with_offset(&self, offset: i64) -> Option<&TailEntry> {
         let first = self.0.front()?;
         if first.row.base_offset > offset {

@@ -38,7 +38,8 @@ pub struct SyncedBatch {
     ops: Vec<WriteOp>,
 }
 
-/// The writer thread.
+/// Runs the writer thread: writes queued operations to the write-ahead log, acknowledges them and passes them to the
+/// flusher. Returns when the queue ends or a write fails.
 pub fn write(shared: &StorageContext, mut wal: Wal, flusher: &Sender<SyncedBatch>) {
     if let Err(error) = wal.warm_up() {
         shared.queue.fail(&error);
@@ -107,7 +108,8 @@ pub struct Flusher {
 }
 
 impl Flusher {
-    /// Continues where recovery ended.
+    /// Creates a flusher that continues at `wal_position`, where recovery ended. A checkpoint is due after
+    /// `checkpoint_bytes` of writes.
     pub fn new(
         shared: Arc<StorageContext>,
         segment_writer: SegmentWriter,

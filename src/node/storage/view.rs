@@ -298,7 +298,8 @@ impl LogView {
         removed
     }
 
-    /// Purges up to the end of a sealed segment, and removes that segment even if it is the last one.
+    /// Purges up to the end of a sealed segment, and removes that segment even if it is the last one. Returns the
+    /// removed segments.
     pub fn purge_whole_segments(&mut self, last: &Segment) -> Vec<Segment> {
         let mut removed = self.purge(last.last, last.end_offset);
         removed.extend(
@@ -326,7 +327,7 @@ impl LogView {
         removed
     }
 
-    /// All segments with files.
+    /// The compacted segments, followed by the regular ones.
     pub fn all_segments(&self) -> impl Iterator<Item = &Segment> {
         self.compacted.iter().chain(&self.segments)
     }

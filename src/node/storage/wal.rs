@@ -55,6 +55,7 @@ impl WalPosition {
     };
 }
 
+/// The relative path of the write-ahead log file with this number.
 pub fn path(number: u64) -> String {
     format!("{DIRECTORY}/wal-{number:016x}.log")
 }
@@ -65,6 +66,7 @@ pub fn number(name: &str) -> Option<u64> {
     u64::from_str_radix(digits, 16).ok()
 }
 
+/// Encodes the header of write-ahead log file `number`: magic bytes, format version, number and checksum.
 pub fn file_header(number: u64) -> [u8; START as usize] {
     let mut header = [0; START as usize];
     header[..8].copy_from_slice(&MAGIC);
@@ -84,7 +86,7 @@ pub struct WalFileAllocator {
 }
 
 impl WalFileAllocator {
-    /// `wal_bytes` is the maximum size of a new file.
+    /// Creates an allocator whose new files have at most `wal_bytes` bytes.
     pub fn new(disk: Arc<Disk>, wal_bytes: u64) -> Self {
         Self {
             disk,
@@ -202,7 +204,7 @@ impl CurrentWalFile {
 }
 
 impl Wal {
-    /// Continues at `wal_position`. Opens no file yet.
+    /// Creates a writer that appends at `wal_position`. Opens no file yet.
     pub fn new(allocator: WalFileAllocator, sync: SyncMode, wal_position: WalPosition) -> Self {
         Self {
             allocator,

@@ -44,8 +44,7 @@ pub struct TransactionCoordinators {
 }
 
 impl TransactionCoordinators {
-    /// Starts nothing: a coordinator starts with the first request or with
-    /// [`TransactionCoordinators::run`].
+    /// Creates this node's transaction coordinators. Each starts with its first request or with [`Self::run`].
     pub fn new(cluster: Cluster) -> Self {
         let (settings, nodes) = (&cluster.spec().settings, cluster.spec().node_ids().len());
         let topic = InternalTopic::new(STATE_TOPIC, settings.transaction_topic(nodes));

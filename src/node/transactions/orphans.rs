@@ -172,7 +172,8 @@ impl TransactionCoordinators {
             .collect())
     }
 
-    /// Answers the request of [`Self::known_ids`].
+    /// Answers a peer's check for orphaned transactions: lists those of the requested producer ids that the coordinator
+    /// knows. Panics unless [`is_query`] is true for the request.
     pub(super) async fn answer_query(
         &self,
         request: &ListTransactionsRequest,

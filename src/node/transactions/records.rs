@@ -99,6 +99,7 @@ pub struct TransactionValue {
 }
 
 impl TransactionValue {
+    /// Encodes the value of a `__transaction_state` record.
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::versioned(WRITTEN);
         writer.i64(self.producer_id);
@@ -141,7 +142,8 @@ impl TransactionValue {
         }
     }
 
-    /// Fails on an unknown version or state, and on truncated or malformed bytes.
+    /// Decodes the value of a `__transaction_state` record. Fails on an unknown version or state, and on truncated or
+    /// malformed bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;
@@ -201,6 +203,7 @@ fn decode_partitions(
     Ok(partitions)
 }
 
+/// Encodes the key of the `__transaction_state` record for a transactional id.
 pub fn transaction_key(id: &str) -> Bytes {
     let mut writer = Writer::versioned(KEY);
     writer.string(id);

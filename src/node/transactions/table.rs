@@ -57,13 +57,13 @@ pub struct TransactionTable {
 }
 
 impl TransactionTable {
-    /// `None` if the transactional id is unknown or its first record is not stored yet.
+    /// The transaction of a transactional id. `None` if the id is unknown or its first record is not stored yet.
     pub fn get(&self, id: &str) -> Option<&Transaction> {
         let transaction = self.by_id.get(id);
         transaction.filter(|transaction| transaction.stored.epoch != NO_EPOCH)
     }
 
-    /// All transactional ids that are in the log.
+    /// All transactional ids that are in the log, each with its stored state.
     pub fn all(&self) -> impl Iterator<Item = (&str, &TransactionValue)> {
         let all = self
             .by_id
@@ -98,7 +98,7 @@ impl TransactionTable {
         });
     }
 
-    /// Handles EndTxn.
+    /// Handles EndTxn for the transactional id `id`. Adds the record to store, or the response, to `effects`.
     pub fn end(&mut self, id: &str, ending: &Ending, request: RequestId, effects: &mut Effects) {
         let now_ms = effects.now.wall_ms;
         self.change(id, request, effects, |transaction| {
@@ -106,7 +106,8 @@ impl TransactionTable {
         });
     }
 
-    /// Stores the result of a request, or responds at once if there is nothing to store.
+    /// Runs `step` on the transaction `id` and stores the change that it returns. Responds at once if the id is
+    /// unknown, `step` fails, or there is nothing to store.
     pub fn change(
         &mut self,
         id: &str,

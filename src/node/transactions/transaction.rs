@@ -82,6 +82,7 @@ pub struct Transaction {
 }
 
 impl Transaction {
+    /// The state of a new transactional id: empty, without an epoch, and not stored yet.
     pub fn new(init: &Initialization) -> Self {
         let value = TransactionValue {
             producer_id: init.new_id,
@@ -98,6 +99,7 @@ impl Transaction {
         Self::restore(value, -1)
     }
 
+    /// Rebuilds a transaction from its record at `offset` of `__transaction_state`.
     pub fn restore(stored: TransactionValue, offset: i64) -> Self {
         Self {
             stored,
@@ -199,8 +201,8 @@ impl Transaction {
         })
     }
 
-    /// Aborts the open transaction as if its producer had asked for it. After a timeout there is no newer
-    /// producer, so this one may abort too, and continue with the next epoch (KIP-890).
+    /// Returns the change that aborts the open transaction as if its producer had asked for it. After a timeout there
+    /// is no newer producer, so this one may abort too, and continue with the next epoch (KIP-890).
     pub fn abort(&self, now_ms: i64) -> Change {
         let ending = Ending {
             producer: self.producer(),
@@ -398,7 +400,7 @@ impl Transaction {
         }
     }
 
-    /// Ends the transaction after all markers are written.
+    /// Returns the change to `CompleteCommit` or `CompleteAbort`, to be stored after all markers are written.
     pub fn complete(&self, now_ms: i64) -> Change {
         let next = next_producer(&self.stored);
         let value = TransactionValue {

@@ -14,18 +14,22 @@ impl Pipe {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Unreachable: a `Pipe` can only be opened on Linux.
     pub fn filled(&self) -> usize {
         match *self {}
     }
 
+    /// Unreachable: a `Pipe` can only be opened on Linux.
     pub fn fill(&mut self, _source: &TcpStream) -> io::Result<usize> {
         match *self {}
     }
 
+    /// Unreachable: a `Pipe` can only be opened on Linux.
     pub fn drain(&mut self, _sink: &TcpStream) -> io::Result<usize> {
         match *self {}
     }
 
+    /// Unreachable: a `Pipe` can only be opened on Linux.
     pub fn into_content(self) -> io::Result<Vec<u8>> {
         match self {}
     }

@@ -15,9 +15,8 @@ pub struct RequestHead {
     pub correlation_id: i32,
 }
 
-/// Reads the first eight bytes without the codec. The codec cannot decode an ApiVersions request of an
-/// unsupported version, but the response needs the request's correlation id. Fails if the frame is shorter
-/// than eight bytes.
+/// Reads a request's API key, version and correlation id without the codec, which cannot decode an ApiVersions request
+/// of an unsupported version. Fails if the frame is shorter than eight bytes.
 pub fn peek(frame: &[u8]) -> Result<RequestHead, FrameError> {
     let Some(&[k0, k1, v0, v1, c0, c1, c2, c3]) = frame.first_chunk::<8>() else {
         return Err(FrameError::TooShort { len: frame.len() });
@@ -49,7 +48,7 @@ pub fn is_transactional(frame: &[u8]) -> bool {
 }
 
 impl RequestHead {
-    /// Fails if the API key is unknown or this version of it is not supported.
+    /// The request's API key. Fails if the key is unknown or this version of it is not supported.
     pub fn supported_api(self) -> Result<ApiKey, FrameError> {
         let row = api::supported_api(self.api_key).ok_or(FrameError::UnknownApi(self))?;
         if row.supports(self.api_version) {

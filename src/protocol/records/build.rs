@@ -73,7 +73,7 @@ impl BatchBuilder {
         self
     }
 
-    /// `timestamp` is in ms.
+    /// Appends a record; `timestamp` is in ms. Panics if the batch already has `MAX_RECORDS` records.
     pub fn push(
         &mut self,
         timestamp: i64,

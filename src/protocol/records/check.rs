@@ -17,6 +17,7 @@ pub struct Batches {
 }
 
 impl Batches {
+    /// Creates an iterator over the record batches in `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self { rest: bytes }
     }
@@ -56,8 +57,8 @@ pub fn split(bytes: Bytes) -> Result<Vec<Bytes>, RecordError> {
     Batches::new(bytes).collect()
 }
 
-/// Checks that `batch` is exactly one complete batch with a valid checksum. For batches from a log
-/// or from another broker.
+/// Returns the header of a batch from a log or another broker. Fails unless `batch` is exactly one complete batch with
+/// a valid checksum.
 pub fn verify(batch: &[u8]) -> Result<BatchHeader, RecordError> {
     let header = BatchHeader::parse(batch)?;
     check_extent(&header, batch, usize::MAX)?;
@@ -65,10 +66,8 @@ pub fn verify(batch: &[u8]) -> Result<BatchHeader, RecordError> {
     Ok(header)
 }
 
-/// Validates what a producer sent for one partition: exactly one complete, consistent batch of at
-/// most `max_bytes`.
-///
-/// The checksum is verified; the records are not read.
+/// Validates what a producer sent for one partition and returns its header, without reading the records. Fails unless
+/// it is exactly one complete data batch of at most `max_bytes`, with a valid header and checksum.
 pub fn validate_for_append(batch: &Bytes, max_bytes: usize) -> Result<BatchHeader, RecordError> {
     let header = BatchHeader::parse(batch)?;
     check_extent(&header, batch, max_bytes)?;

@@ -37,7 +37,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// Fails if the attributes name an unknown codec.
+    /// Reads the codec from a batch's attributes. Fails if the codec is unknown.
     pub fn from_attributes(attributes: i16) -> Result<Self, RecordError> {
         match attributes & CODEC_MASK {
             0 => Ok(Self::None),
@@ -120,7 +120,7 @@ impl BatchHeader {
             .saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// Fails if the attributes name an unknown codec.
+    /// The batch's compression codec. Fails if the attributes name an unknown one.
     pub fn compression(&self) -> Result<Compression, RecordError> {
         Compression::from_attributes(self.attributes)
     }

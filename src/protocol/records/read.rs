@@ -127,9 +127,9 @@ pub struct RecordsSummary {
     pub min_timestamp: i64,
 }
 
-/// Validates the records of one complete batch from a producer, without storing them. The batch must contain
-/// as many records as its header declares, with the offset deltas 0, 1, 2 and so on. Also fails on a
-/// malformed record, too many headers or linked LZ4 blocks.
+/// Validates the records of one complete batch from a producer, and returns the range of their timestamps. Fails on a
+/// wrong record count, offset deltas other than 0, 1, 2 and so on, malformed data, too many headers or linked LZ4
+/// blocks.
 pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
     let (header, packed) = open(batch)?;
     let body = match header.compression()? {

@@ -42,7 +42,7 @@ fn take_raw(bytes: &mut &[u8]) -> Result<u64, RecordError> {
     Err(RecordError::Invalid("a varint with more than 64 bits"))
 }
 
-/// Writes an integer. 32-bit and 64-bit fields have the same encoding.
+/// Appends `value` as a zigzag varint. 32-bit and 64-bit fields have the same encoding.
 pub fn put(out: &mut BytesMut, value: i64) {
     let mut raw = ((value << 1) ^ (value >> 63)) as u64;
     while raw >= 0x80 {

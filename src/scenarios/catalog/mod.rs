@@ -63,7 +63,7 @@ pub struct UnknownScenario {
     pub word: String,
 }
 
-/// Fails for an unknown name, with a list of all names.
+/// The scenario with this name. Fails for an unknown name, with a list of all names.
 pub fn find(name: &str) -> Result<Scenario, UnknownScenario> {
     let found = ALL.iter().find(|scenario| scenario.name == name);
     found.copied().ok_or_else(|| UnknownScenario {
@@ -78,7 +78,8 @@ pub fn for_existing_cluster() -> Vec<Scenario> {
         .collect()
 }
 
-/// Completes the header of an older history, which does not name all checks that do not apply.
+/// Adds the checks that do not apply to the scenario to `header.skipped`, if the header has the older format that does
+/// not list them all.
 pub fn complete_older_header(header: &mut Header) {
     if let (None, Ok(scenario)) = (header.limits, find(&header.scenario)) {
         let nodes = header.nodes.len() as u16;

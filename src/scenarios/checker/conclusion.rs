@@ -20,6 +20,7 @@ pub enum Conclusion {
 }
 
 impl Conclusion {
+    /// Converts the checker's verdict. `Passed` and `Unknown` become `Interrupted` if the run was interrupted.
     pub fn of(history: &History, verdict: Verdict) -> Self {
         let interrupted = history
             .end

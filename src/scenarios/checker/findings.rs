@@ -129,6 +129,7 @@ pub struct CheckReport {
 }
 
 impl CheckReport {
+    /// The result of checking one invariant.
     pub fn invariant(&self, invariant: Invariant) -> &InvariantReport {
         let mut reports = self.invariants.iter();
         let found = reports.find(|report| report.invariant == invariant);
@@ -172,6 +173,7 @@ pub struct ViolationLocation {
 }
 
 impl ViolationLocation {
+    /// The location of a violation that concerns a whole partition.
     pub fn partition(partition: TopicPartition) -> Self {
         Self {
             partition: Some(partition),
@@ -179,6 +181,7 @@ impl ViolationLocation {
         }
     }
 
+    /// The location of a violation at one offset of a partition.
     pub fn offset(partition: TopicPartition, offset: i64) -> Self {
         Self {
             offset: Some(offset),
@@ -267,7 +270,8 @@ impl<'a> ViolationLog<'a> {
         }
     }
 
-    /// Derives the result of the invariant.
+    /// Builds the invariant's report: failed after any violation, unknown if evidence is missing or nothing was
+    /// examined, and passed otherwise.
     pub fn conclude(mut self) -> InvariantReport {
         let nothing = self.examined == 0 && self.broken == 0;
         if nothing && self.missing_evidence.is_empty() {

@@ -3,7 +3,7 @@
 use crate::model::NodeId;
 use crate::scenarios::history::{EndReason, History, Micros, Phase, PhaseMark, TopicPartition};
 
-/// Returns the reasons why the evidence is not enough, one line each.
+/// The reasons why the history has too little evidence for a pass, such as too few acks. Empty if it has enough.
 pub fn unmet(history: &History) -> Vec<String> {
     let mut reasons: Vec<String> = ending(history).into_iter().collect();
     reasons.extend(faults(history));

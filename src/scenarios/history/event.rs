@@ -91,6 +91,7 @@ pub struct Micros(pub u64);
 impl Micros {
     pub const MAX: Self = Self(u64::MAX);
 
+    /// Converts a duration to whole microseconds, saturating at `u64::MAX`.
     pub fn of(elapsed: Duration) -> Self {
         Self(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX))
     }
@@ -99,6 +100,7 @@ impl Micros {
         Duration::from_micros(self.0)
     }
 
+    /// The time in milliseconds, with fractions.
     pub fn ms(self) -> f64 {
         self.0 as f64 / 1e3
     }
@@ -109,6 +111,7 @@ impl Micros {
     }
 }
 
+/// The duration in milliseconds, with microsecond precision.
 pub fn millis(duration: Duration) -> f64 {
     Micros::of(duration).ms()
 }
@@ -226,6 +229,7 @@ pub struct Expectation {
 }
 
 impl Expectation {
+    /// An expectation that failed at time `at`. `what` says what was expected, and `why` what happened instead.
     pub fn broken(at: Micros, what: &str, why: String) -> Self {
         Self {
             at,

@@ -127,6 +127,7 @@ impl MinimumEvidence {
         keeps.map_or(0, |keeps| (end - keeps).max(0))
     }
 
+    /// Requires that at least this many of the scenario's own expectations are checked.
     #[must_use]
     pub fn with_expectations(self, expectations: u32) -> Self {
         Self {
@@ -135,6 +136,7 @@ impl MinimumEvidence {
         }
     }
 
+    /// Requires that at least one partition gets a new leader after the first fault.
     #[must_use]
     pub fn with_leader_change(self) -> Self {
         Self {

@@ -171,6 +171,7 @@ impl History {
             .map_or(&[], Vec::as_slice)
     }
 
+    /// All partitions of all recorded topics, including deleted topics.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
         let topics = self.topics.iter().enumerate();
         topics.flat_map(|(number, topic)| {
@@ -208,7 +209,7 @@ impl History {
         reused.map_or(Micros(0), |own| own.at)..self.deleted_at(topic).unwrap_or(Micros::MAX)
     }
 
-    /// `None` if the topic was not deleted.
+    /// When the topic with this index in `self.topics` was deleted. `None` if it was not.
     pub fn deleted_at(&self, topic: u32) -> Option<Micros> {
         let deleted = self.deleted.iter().find(|deleted| deleted.topic == topic);
         deleted.map(|deleted| deleted.at)
@@ -218,7 +219,7 @@ impl History {
         self.deleted_at(topic).is_some()
     }
 
-    /// Whether a request that was sent at this time belongs to the final checks.
+    /// Whether `sent` is at or after the time when all faults were healed. False if they never were.
     pub fn is_after_healing(&self, sent: Micros) -> bool {
         self.healed.is_some_and(|healed| sent >= healed)
     }

@@ -113,6 +113,7 @@ pub struct GapException {
 }
 
 impl GapException {
+    /// Whether this exception allows `client` to make no progress on `partition`.
     pub fn covers(&self, client: LoadClient, partition: TopicPartition) -> bool {
         let client = (client.kind(), partition);
         self.only.as_ref().is_none_or(|only| only.contains(&client))
@@ -147,7 +148,8 @@ pub enum DelaySource {
     Sync,
 }
 
-/// The time by which the machine's delays extend the limit of a wait.
+/// How much longer `wait` may take on a slow machine: a weighted sum of the longest timer delay and the longest disk
+/// sync delay during or shortly before it.
 pub fn extension(delays: &[MachineDelay], wait: &Range<Micros>) -> Duration {
     let longest = |source| {
         let overlapping = delays.iter().filter(|delay| {

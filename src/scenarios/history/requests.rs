@@ -110,7 +110,7 @@ impl ProduceAttempt {
         }
     }
 
-    /// The offset of the last record, if the attempt was acked.
+    /// The offset of the last record. `None` unless the attempt was acked with an offset.
     pub fn last_offset(&self) -> Option<i64> {
         Some(self.acked()? + i64::from(self.values.1) - 1)
     }
@@ -134,7 +134,7 @@ pub struct Read {
 }
 
 impl Read {
-    /// `None` if the fetch failed.
+    /// The fetched records. `None` if the fetch failed.
     pub fn records(&self) -> Option<&Records> {
         match &self.answer {
             ReadAnswer::Records { records, .. } => Some(records),
@@ -142,6 +142,7 @@ impl Read {
         }
     }
 
+    /// Whether a member of a consumer group sent this fetch.
     pub fn is_by_group(&self) -> bool {
         matches!(self.assignment, AssignmentId::Group { .. })
     }
@@ -205,6 +206,7 @@ pub struct ValuesFromOffset(
 );
 
 impl ValuesFromOffset {
+    /// The range of value ids, without their offsets.
     pub fn range(self) -> ValueRange {
         ValueRange(self.1, self.2)
     }

@@ -66,7 +66,7 @@ pub fn encode_value(header: &ValueHeader, len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Parses a record's value. `run` is the number of the current run.
+/// Parses a record's value. Returns `Unexpected` if it is corrupt or was not written by the run with the id `run`.
 pub fn parse_value(bytes: &[u8], run: u64) -> ParsedValue {
     let unexpected = |kind| ParsedValue::Unexpected(kind, hash(bytes));
     if bytes.len() < MIN_VALUE_LEN || bytes[..4] != MAGIC {

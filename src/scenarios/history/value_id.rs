@@ -92,6 +92,7 @@ impl ValueSet {
         Self(merged)
     }
 
+    /// The number of values in the set, not of ranges.
     pub fn count(&self) -> u64 {
         self.0.iter().map(|range| range.end - range.start).sum()
     }

@@ -36,7 +36,8 @@ pub struct Gap {
 }
 
 impl ClientProgress<'_> {
-    /// One of the gaps, named after the client and its partition. It ends when the wait ended.
+    /// Converts a gap in this client's progress to an interval, labeled with the client and its partition. It has the
+    /// gap's length and ends when the wait ended.
     pub fn interval(&self, history: &History, gap: &Gap) -> Interval {
         let partition = history.name_of(self.span.partition);
         Interval {
@@ -46,14 +47,15 @@ impl ClientProgress<'_> {
         }
     }
 
-    /// The client's longest gap; `None` if it had none.
+    /// The longest time in which the client waited without progress; `None` if it never waited.
     pub fn longest(&self, history: &History) -> Option<Interval> {
         let longest = self.gaps.iter().max_by_key(|gap| gap.length);
         Some(self.interval(history, longest?))
     }
 }
 
-/// The progress of each client in each partition.
+/// Measures how long each client waited for progress in each partition. Time without a majority of replicas, or
+/// otherwise excused, does not count.
 pub fn progress(history: &History) -> Vec<ClientProgress<'_>> {
     let mut no_majority = HashMap::new();
     let measured = history.spans.iter().map(|span| {
@@ -323,7 +325,7 @@ impl fmt::Display for ExceptedTime {
     }
 }
 
-/// The exceptions that the scenario stated, added up by reason.
+/// The total time for which the scenario allowed clients to make no progress, by reason.
 pub fn exceptions(history: &History) -> Vec<ExceptedTime> {
     let mut reasons = BTreeMap::<&str, Duration>::new();
     for exception in &history.exceptions {

@@ -233,6 +233,7 @@ pub struct Ack {
 pub struct Acks(HashMap<TopicPartition, Vec<Ack>>);
 
 impl Acks {
+    /// Collects the acks of all produce attempts by partition, sorted by time.
     pub fn of(history: &History) -> Self {
         let mut partitions = HashMap::<TopicPartition, Vec<Ack>>::new();
         for attempt in history.attempts.iter().filter(|one| one.is_acked()) {

@@ -69,6 +69,7 @@ impl Metrics {
     }
 }
 
+/// Computes the durations and counts of a run. An event that happened several times counts with its longest duration.
 pub fn measure(history: &History) -> Metrics {
     let acks = Acks::of(history);
     let losses = leader_losses(history, &acks);

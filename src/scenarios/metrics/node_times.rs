@@ -19,7 +19,7 @@ pub fn formation(history: &History) -> Option<Interval> {
     })
 }
 
-/// For each restart of a node: from the start of the process until the node is in sync.
+/// The time from each restart of a node until it was in sync. `None` if it was not seen in sync.
 pub fn rejoins(history: &History) -> Vec<Option<Interval>> {
     let again = spawns(history).filter(|event| {
         let mut all = history.nodes.iter();
@@ -133,7 +133,7 @@ fn listed_at(
     seen.get(since).map(|(at, _)| *at)
 }
 
-/// For each SIGTERM to a node: from the signal until the process is reaped.
+/// The time from each SIGTERM until the node exited. `None` if no exit was recorded.
 pub fn shutdowns(history: &History) -> Vec<Option<Interval>> {
     let stops = history.faults.iter();
     let stops = stops.filter(|fault| fault.began.kind == FaultKind::Stop);
@@ -158,8 +158,8 @@ fn exited_at(history: &History, node: NodeId, since: Micros) -> Option<Micros> {
     exits.map(|event| event.at).min()
 }
 
-/// Returns the number of topics that the nodes list at the end, without internal ones such as
-/// `__consumer_offsets`. `None` if the numbers differ.
+/// The number of topics that the nodes list at the end, without internal ones such as `__consumer_offsets`. `None` if
+/// the numbers differ or a node's response is missing.
 pub fn topics(history: &History) -> Option<u64> {
     let since = history.healed.unwrap_or_default();
     let counts = history.header.nodes.iter().map(|node| {

@@ -8,7 +8,7 @@ use crate::scenarios::history::{
     ValuesFromOffset,
 };
 
-/// Acked records that every replica returned. `None` if a replica was not read.
+/// The number of acked records that every replica returned. `None` if a replica was not read.
 pub fn replicated(history: &History) -> Option<u64> {
     let counts = acked(history).map(|(partition, acked)| {
         let logs = final_logs(history, partition)?;
@@ -17,7 +17,7 @@ pub fn replicated(history: &History) -> Option<u64> {
     sum(counts)
 }
 
-/// Acked records that at least one replica returned. `None` if a replica was not read.
+/// The number of acked records that at least one replica returned. `None` if a replica was not read.
 pub fn recovered(history: &History) -> Option<u64> {
     let counts = acked(history).map(|(partition, acked)| {
         let anywhere = values(final_logs(history, partition)?);
@@ -26,7 +26,7 @@ pub fn recovered(history: &History) -> Option<u64> {
     sum(counts)
 }
 
-/// Acked records that each kind of consumer received. `None` if no consumer ran.
+/// The number of acked records that every kind of consumer received. `None` if no consumer ran.
 pub fn consumed(history: &History) -> Option<u64> {
     let counts = acked(history).filter_map(|(partition, acked)| {
         let mut kinds = BTreeMap::<_, Vec<&Records>>::new();

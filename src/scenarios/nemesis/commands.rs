@@ -175,8 +175,8 @@ impl RemoteNodes {
         Ok(connections)
     }
 
-    /// Runs the command of a fault for all nodes at once, and returns the proof. Fails if a command fails or
-    /// has no effect.
+    /// Runs the command of a fault for all nodes at once, and returns a description of the observed effects. Fails if a
+    /// command fails or has no effect.
     pub async fn inject(
         &self,
         kind: FaultKind,
@@ -208,8 +208,8 @@ impl RemoteNodes {
         proof.await.map_err(|error| failed(&command, &error))
     }
 
-    /// Runs the undo for all nodes at once, even if it fails for some, and waits until they answer. Returns
-    /// the first failure.
+    /// Runs the command that ends a fault for all nodes at once, and waits until they answer. If a command fails or a
+    /// node does not answer, returns the first such error after all nodes were tried.
     pub async fn undo(&self, kind: FaultKind, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let undone = nodes.iter().map(|node| self.undo_one(kind, *node));
         join_all(undone).await.into_iter().collect()

@@ -44,7 +44,7 @@ impl RunReport {
         }
     }
 
-    /// The settings except the seed, which is shown separately.
+    /// The run's settings as (name, value), except the seed, which is shown separately.
     pub fn settings(&self) -> impl Iterator<Item = &(String, String)> {
         let all = self.header.settings.iter();
         all.filter(|(name, _)| name != "seed")
@@ -87,7 +87,7 @@ pub struct ScenarioReport {
 }
 
 impl ScenarioReport {
-    /// Panics if there are no runs.
+    /// Groups the runs of one scenario. Panics if there are no runs.
     pub fn new(name: impl Into<String>, runs: Vec<RunReport>) -> Self {
         assert!(!runs.is_empty(), "a scenario is reported after a run");
         Self {
@@ -96,13 +96,13 @@ impl ScenarioReport {
         }
     }
 
-    /// The combined result of all runs.
+    /// The worst conclusion of all runs.
     pub fn conclusion(&self) -> Conclusion {
         let runs = self.runs.iter().map(|run| run.conclusion);
         runs.max().expect("a scenario has a run")
     }
 
-    /// The sum over all runs.
+    /// The total duration of all runs.
     pub fn took(&self) -> Duration {
         self.runs.iter().map(|run| run.took).sum()
     }
@@ -174,6 +174,7 @@ impl Report {
         all().max().unwrap_or(Conclusion::Unknown)
     }
 
+    /// The number of scenarios with this conclusion.
     pub fn number_of(&self, conclusion: Conclusion) -> usize {
         let all = self.scenarios.iter();
         all.filter(|one| one.conclusion() == conclusion).count()

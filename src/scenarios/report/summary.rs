@@ -36,10 +36,12 @@ pub struct Span {
 pub struct Line(pub Vec<Span>);
 
 impl Line {
+    /// Creates a line with one span of styled text.
     pub fn of(style: SpanStyle, text: impl Into<String>) -> Self {
         Self::default().and(style, text)
     }
 
+    /// Appends a span of styled text.
     #[must_use]
     pub fn and(mut self, style: SpanStyle, text: impl Into<String>) -> Self {
         let text = text.into();
@@ -61,6 +63,7 @@ impl Conclusion {
 /// Width of the horizontal lines above and below the title, in characters.
 const RULE: usize = 70;
 
+/// The styled lines of the terminal summary: each scenario's result, the metrics and the overall result.
 pub fn summary(report: &Report) -> Vec<Line> {
     let rule = || Line::of(SpanStyle::Header, "=".repeat(RULE));
     let heading = |text| Line::of(SpanStyle::Info, text);

@@ -24,7 +24,7 @@ pub fn seconds(duration: Duration) -> String {
     }
 }
 
-/// A metric's value: a time in seconds, or a plain number.
+/// Formats a metric's value: a time (given in ms) as seconds, such as `0.21s`, or a count as a whole number.
 pub fn value(metric: Metric, value: f64) -> String {
     match metric.unit() {
         Unit::Millis => seconds(Duration::from_secs_f64(value / 1e3)),

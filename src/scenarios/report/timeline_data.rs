@@ -50,6 +50,7 @@ pub struct TimelineData {
 }
 
 impl TimelineData {
+    /// Extracts the data for a run's timeline charts: load, faults, elections, node states and leaders.
     pub fn of(history: &History, metrics: &Metrics) -> Self {
         let brokers = history.attempts.iter().map(|attempt| attempt.broker);
         let mut palette: Vec<NodeId> = brokers.chain(history.header.nodes.clone()).collect();

@@ -32,8 +32,8 @@ const NOT_RECORDED: TopicPartition = TopicPartition(u32::MAX, 0);
 type PartitionKey = (TopicId, u32);
 
 impl ScenarioRun {
-    /// Waits until every replica, also of internal topics, is in sync and has all records that were
-    /// committed at the time of the call.
+    /// Waits until every replica, also of internal topics, is in sync and has all records that were committed at the
+    /// time of the call. Fails on a timeout.
     pub async fn all_complete(&self) -> Result<(), ScenarioError> {
         self.step("waiting until all replicas are complete");
         let mut goal = BTreeMap::new();
@@ -51,8 +51,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until a node has a non-empty file of every class that can be damaged. Some of these
-    /// files stay empty until a segment is sealed.
+    /// Waits until a node has a non-empty file of every class that can be damaged; some stay empty until a segment is
+    /// sealed. Fails on a timeout, or if chronik-dev does not run the nodes.
     pub async fn has_all_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
         let dir = self.nemesis()?.handle()?.dir().node_data(node);
@@ -68,7 +68,7 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until a node returns an intact record for each offset that is acked in a topic.
+    /// Waits until a node returns an intact record for each offset that is acked in a topic. Fails on a timeout.
     pub async fn returns_intact_records(
         &self,
         node: NodeId,
@@ -99,8 +99,8 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Keeps a transaction open that has written to partition 0, until [`Self::end_transactions`].
-    /// Waits until the partition has sealed a small segment since.
+    /// Keeps a transaction open that has written to partition 0 of `output`, until [`Self::end_transactions`]. Waits
+    /// until the partition has sealed a small segment since. Fails on a timeout.
     pub async fn keep_transaction_open(
         &mut self,
         input: &LoadTopic,
@@ -141,7 +141,7 @@ impl ScenarioRun {
         self.blocked = None;
     }
 
-    /// Waits until retention has advanced the log start offset of every replica of the topic.
+    /// Waits until retention has advanced the log start offset of every replica of the topic. Fails on a timeout.
     pub async fn records_expire(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until old records expire");
         until("old records expire", EXPIRY_TIMEOUT, async || {
@@ -157,8 +157,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until each of these nodes has a replica of every partition of a topic. The replicas
-    /// may still lack records.
+    /// Waits until each of these nodes has a replica of every partition of a topic. The replicas may still lack
+    /// records. Fails on a timeout.
     pub async fn hosted_by(
         &self,
         nodes: &[NodeId],
@@ -195,7 +195,8 @@ impl ScenarioRun {
         own.map(|own| own.log_start).ok_or_else(missing)
     }
 
-    /// Fails if a replica of the topic on these nodes has all acked records, or a status cannot be read.
+    /// Checks that every replica of the topic on these nodes still lacks acked records. Fails if one has them all, or a
+    /// node's status cannot be read.
     pub async fn lack_records(&self, nodes: &[NodeId], topic: &LoadTopic) -> Result<(), Unmet> {
         for replica in self.partitions_of(nodes, topic).await? {
             let partition = TopicPartition(topic.number, replica.partition);
@@ -221,7 +222,7 @@ impl ScenarioRun {
         Ok(found)
     }
 
-    /// Waits until a running node that cannot append new records has left every ISR of a topic.
+    /// Waits until a running node that cannot append new records has left every ISR of a topic. Fails on a timeout.
     pub async fn falls_behind(&self, node: NodeId, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until the node falls behind");
         until("a full node leaves the ISR", self.limit(), async || {
@@ -290,8 +291,9 @@ impl ScenarioRun {
     /// metadata leader, a record written with acks=all can be read from every replica, and the
     /// metrics ports answer.
     ///
-    /// The topic for this test is deleted afterwards and does not appear in the history. A check that
-    /// fails is recorded, and the scenario goes on to its fault.
+    /// The topic for this test is deleted afterwards and does not appear in the history. A check that fails is
+    /// recorded, and the scenario goes on to its fault. Fails if the topic cannot be created, or on an error other than
+    /// a timeout.
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
         self.expect_in_time(self.all_listed().await)?;
@@ -341,8 +343,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until all nodes report the same leader and a complete ISR for each partition of a
-    /// topic.
+    /// Waits until all nodes report the same leader and a complete ISR for each partition of a topic. Returns the last
+    /// node's metadata. Fails on a timeout.
     pub async fn in_sync(
         &self,
         topic: &str,
@@ -357,7 +359,7 @@ impl ScenarioRun {
         until("all replicas are in sync again", self.limit(), in_sync).await
     }
 
-    /// Waits until each node's Metadata leads a client to all brokers of the same cluster.
+    /// Waits until each node's Metadata leads a client to all brokers of the same cluster. Fails on a timeout.
     pub async fn addresses_work(&self) -> Result<(), ScenarioError> {
         until(
             "every node lists the right addresses",
@@ -376,7 +378,7 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until every broker lists all brokers in its Metadata response.
+    /// Waits until every broker lists all brokers in its Metadata response. Fails on a timeout.
     pub async fn all_listed(&self) -> Result<(), ScenarioError> {
         until("every broker lists all brokers", self.limit(), async || {
             let nodes = self.nodes();
@@ -391,8 +393,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until all nodes report the same metadata leader. This reads the nodes' status, because
-    /// brokers may name themselves as the controller in metadata responses (KIP-590).
+    /// Waits until all nodes report the same metadata leader. This reads the nodes' status, because brokers may name
+    /// themselves as the controller in metadata responses (KIP-590). Fails on a timeout.
     pub async fn metadata_has_leader(&self) -> Result<(), ScenarioError> {
         until("the metadata has one leader", self.limit(), async || {
             self.same_leader().await
@@ -400,7 +402,7 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until the first node reports a metadata leader, and returns it.
+    /// Waits until the first node reports a metadata leader, and returns it. Fails on a timeout.
     pub async fn metadata_leader(&self) -> Result<NodeId, ScenarioError> {
         until("the metadata has a leader", self.limit(), async || {
             let nodes = self.node_statuses().await?;
@@ -424,7 +426,7 @@ impl ScenarioRun {
         Err(unmet!("the nodes report {leaders:?}"))
     }
 
-    /// Waits until every node serves `/metrics`.
+    /// Waits until every node serves `/metrics`. Fails on a timeout.
     pub async fn metrics_answer(&self) -> Result<(), ScenarioError> {
         until("every metrics port answers", self.limit(), async || {
             for (node, addr) in &self.cluster.metrics {

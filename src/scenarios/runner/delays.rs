@@ -23,8 +23,8 @@ const ADJUST_EVERY: Duration = Duration::from_millis(50);
 /// The most that is added to a timeout. A client must still notice a paused broker within its limit.
 const LARGEST_SLOWDOWN: Duration = Duration::from_millis(700);
 
-/// Measures until the tasks are aborted. `disk` is a directory on the disk that the nodes write to.
-/// It is `None` if chronik-dev does not run the nodes. Then only timers are measured.
+/// Starts tasks that record this machine's timer and disk sync delays until they are aborted. `disk` is a directory on
+/// the disk that the nodes write to; with `None`, only timers are measured.
 pub fn watch(recorder: &Recorder, disk: Option<PathBuf>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(watch_timers(recorder.clone()));

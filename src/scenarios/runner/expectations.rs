@@ -62,7 +62,7 @@ impl ScenarioRun {
         }
     }
 
-    /// Expects that no record is acked that was sent more than [`IN_FLIGHT`] after `since`.
+    /// Records the expectation `what`, which fails if a record sent more than [`IN_FLIGHT`] after `since` was acked.
     pub fn expect_no_acks(&self, what: &str, since: Micros) {
         let acked = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
@@ -155,7 +155,7 @@ impl ScenarioRun {
         limit + recorder.with_history(|history| extension(&history.delays, &wait))
     }
 
-    /// Expects no client to be served until the result is dropped. Reports show the reason.
+    /// Allows all clients to make no progress until the returned guard is dropped. Reports show `why`.
     pub fn except_gaps(&self, why: &str) -> ActiveException {
         let now = self.now();
         ActiveException {
@@ -185,6 +185,7 @@ impl ActiveException {
         self
     }
 
+    /// Whether this exception allows `client` to make no progress on `partition`.
     pub fn covers(&self, client: LoadClient, partition: TopicPartition) -> bool {
         self.exception.covers(client, partition)
     }
@@ -198,7 +199,7 @@ impl Drop for ActiveException {
     }
 }
 
-/// A deadline that has just passed, as a failed expectation.
+/// Builds the failed expectation for a wait for `what` that timed out at `at`. `last` is the last observed status.
 pub fn missed_deadline(at: Micros, what: &str, within: Duration, last: String) -> Expectation {
     let what = format!("{what} within {} s", within.as_secs_f64());
     Expectation {

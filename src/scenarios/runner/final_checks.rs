@@ -19,7 +19,8 @@ use crate::scenarios::workload::{
 const STABLE_FOR: Duration = Duration::from_millis(100);
 
 impl ScenarioRun {
-    /// Finishes the load, then records replicas, committed offsets and metadata for the checker.
+    /// Finishes the load, then records replicas, committed offsets and metadata for the checker. Fails if the replicas
+    /// are not in sync, or log ends or committed offsets cannot be read, in time.
     pub async fn run_final_checks(&mut self) -> Result<(), ScenarioError> {
         self.end_all_load().await?;
         self.all_healed();
@@ -83,7 +84,8 @@ impl ScenarioRun {
         })
     }
 
-    /// Reads every replica of a topic, all at the same time.
+    /// Reads every replica of a topic concurrently, and records the results for the checker. Fails if a partition's end
+    /// offset cannot be determined in time.
     pub async fn read_replicas(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("reading every replica");
         let mut wanted = Vec::new();
@@ -136,7 +138,8 @@ impl ScenarioRun {
         }
     }
 
-    /// Reads every replica of a topic with `read_committed`, all at the same time.
+    /// Reads every replica of a topic concurrently with `read_committed`, and records the results for the checker.
+    /// Fails if a partition's end offset cannot be determined in time.
     pub async fn read_stable(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("reading committed transactions");
         let mut reads = Vec::new();
@@ -231,9 +234,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Records every node's metadata, once all nodes agree on leaders and full ISRs or the deadline has
-    /// passed. The checker compares the last response of each node, so the observers must not record
-    /// any later ones.
+    /// Records every node's metadata, once all nodes agree on leaders and full ISRs or the deadline has passed. The
+    /// checker compares the last response of each node, so the observers must not record any later ones. Fails if a
+    /// node does not respond in time.
     pub async fn read_metadata(&mut self) -> Result<(), ScenarioError> {
         abort(&mut self.observers).await;
         let alike = until(
@@ -316,8 +319,8 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Searches for all records of every partition on every node, until all are found or the deadline has
-    /// passed. Fails if search is off.
+    /// Searches every node for all records of a topic for up to `within`, and records the hits for the checker. Fails
+    /// if search is off, or a partition's end offset cannot be determined in time.
     pub async fn search_all(
         &mut self,
         topic: &LoadTopic,

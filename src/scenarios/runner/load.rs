@@ -42,7 +42,7 @@ impl ScenarioRun {
             .add_list_offsets(&self.context, topic);
     }
 
-    /// Waits until the clients of [`Self::list_offsets`] have a new answer for each partition.
+    /// Waits until the clients of [`Self::list_offsets`] have a new answer for each partition. Fails on a timeout.
     pub async fn offsets_are_listed(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         let since = self.now();
         until_now("each leader answers ListOffsets", self.limit(), || {
@@ -63,14 +63,15 @@ impl ScenarioRun {
         .await
     }
 
-    /// Adds a member to each running group.
+    /// Triggers a rebalance by adding a member to each running consumer group.
     pub fn rebalance(&mut self) {
         for load in &mut self.workloads {
             load.rebalance(&self.context, &self.topics[load.topic as usize]);
         }
     }
 
-    /// Adds a member to each running group, and starts new clients.
+    /// Adds a member to each running group, and starts new groups and producers. A timeout is recorded as a failed
+    /// expectation, not returned.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         self.rebalance();
         self.new_clients_start().await?;
@@ -95,12 +96,14 @@ impl ScenarioRun {
         self.loaded.push(output.clone());
     }
 
-    /// Ends the load on one topic.
+    /// Stops the clients of one topic, after its consumers have reached the last acked record. A timeout is recorded as
+    /// a failed expectation, not returned.
     pub async fn end_load(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.end_loads(|number| number == topic.number).await
     }
 
-    /// Ends the load on all topics.
+    /// Stops the clients of all topics, after the consumers have reached the last acked record. A timeout is recorded
+    /// as a failed expectation, not returned.
     pub async fn end_all_load(&mut self) -> Result<(), ScenarioError> {
         self.step("finishing the load");
         self.end_loads(|_| true).await
@@ -144,8 +147,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Waits until each consumer and group is past a record that was acked from `since` on. Without
-    /// this wait, a short fault would end before a client that it starves has reached its limit.
+    /// Waits until each consumer and group is past a record that was acked from `since` on. Without this wait, a short
+    /// fault would end before a client that it starves has reached its limit. A timeout is recorded as a failed
+    /// expectation, not returned.
     pub async fn consumers_follow(&self, since: Micros) -> Result<(), ScenarioError> {
         let first = |acked: &[OffsetAtTime]| acked.iter().find(|ack| ack.at >= since).copied();
         let mut goals = self.consumer_goals(|_| true, first);

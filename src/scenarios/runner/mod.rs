@@ -119,8 +119,8 @@ impl RunPlan {
         }
     }
 
-    /// What the round trip time adds to the limit of a gap. After a fault, a group needs about twenty round
-    /// trips to find its coordinator, to rebalance, to fetch and to commit.
+    /// The extra time that clients may go without progress because of network latency. After a fault, a group
+    /// needs about twenty round trips to find its coordinator, to rebalance, to fetch and to commit.
     pub fn extra_gap(&self) -> Duration {
         20 * self.round_trip
     }

@@ -65,7 +65,8 @@ impl Mover {
         self.reassign(broker, target, Some(&target.replicas)).await
     }
 
-    /// Fails with NO_REASSIGNMENT_IN_PROGRESS if the move has ended.
+    /// Asks `broker` to cancel the reassignment of a partition. Fails if the broker is unreachable or rejects
+    /// that, with NO_REASSIGNMENT_IN_PROGRESS if the move has ended.
     pub async fn cancel(&self, broker: NodeId, partition: &Placement) -> Result<(), CallError> {
         self.reassign(broker, partition, None).await
     }
@@ -109,6 +110,7 @@ impl Mover {
 }
 
 impl ScenarioRun {
+    /// Returns an admin client that starts, cancels and watches partition reassignments.
     pub fn mover(&self) -> Mover {
         Mover {
             brokers: self.context.brokers.clone(),
@@ -117,7 +119,8 @@ impl ScenarioRun {
         }
     }
 
-    /// The current replicas of each partition of these topics.
+    /// The current replicas of each partition of these topics. Fails if a node does not return its metadata
+    /// within [`Self::limit`].
     pub async fn placements(&self, topics: &[&str]) -> Result<Vec<Placement>, ScenarioError> {
         let views = until(
             "every node reports its metadata",
@@ -151,7 +154,8 @@ impl ScenarioRun {
             .voters)
     }
 
-    /// Asks a broker for these moves. Returns when their targets are stored.
+    /// Asks `broker` to reassign partitions to `targets`, and does not wait for the replicas to move. Fails
+    /// if a request is not accepted within [`Self::limit`].
     pub async fn start_moves(
         &self,
         broker: NodeId,
@@ -166,7 +170,8 @@ impl ScenarioRun {
         futures::future::try_join_all(starts).await.map(drop)
     }
 
-    /// Waits until a broker lists no move, and describes the partitions with these replicas, all in sync.
+    /// Waits until `broker` lists no reassignment and reports the replicas of `targets`, all in sync. Fails
+    /// if that takes longer than [`Self::limit`].
     pub async fn moves_end(
         &self,
         broker: NodeId,
@@ -187,7 +192,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Reassigns partitions through `broker`, and waits until the new replicas are in sync.
+    /// Reassigns partitions through `broker`, and waits until the new replicas are in sync. Fails if either
+    /// step takes longer than [`Self::limit`].
     pub async fn move_replicas(
         &self,
         broker: NodeId,

@@ -124,7 +124,8 @@ impl Scenario {
         self.obstacle(plan).map(unsupported).map_or(Ok(()), Err)
     }
 
-    /// The scenario's own evidence, and that which every run needs.
+    /// The least activity (clients, faults, expectations) that a run must record to pass: the scenario's own
+    /// minimum plus that of every run.
     pub fn minimum_evidence(&self, nodes: usize, plan: &RunPlan) -> MinimumEvidence {
         let own = (self.evidence)(plan, nodes);
         let producer = match plan.acks {
@@ -140,7 +141,8 @@ impl Scenario {
         }
     }
 
-    /// The longest gaps that pass. `extra_gap` is added for a cluster that is far away.
+    /// The longest times that producers and consumers may go without progress. `extra_gap` is added for a
+    /// cluster that is far away.
     pub fn limits(&self, engine: &Engine, extra_gap: Duration) -> GapLimits {
         GapLimits {
             producers: Micros::of(engine.outage(self.producer_gap) + extra_gap),

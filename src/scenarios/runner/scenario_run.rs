@@ -55,6 +55,7 @@ pub struct ScenarioRun {
 }
 
 impl ScenarioRun {
+    /// Creates the run and starts its background observers. `prefix` begins the name of each topic it creates.
     pub fn new(
         plan: &RunPlan,
         prefix: String,
@@ -90,7 +91,7 @@ impl ScenarioRun {
         }
     }
 
-    /// The cluster must make progress within this time whenever a quorum can communicate.
+    /// The time within which the cluster must make progress whenever a quorum can communicate.
     pub fn limit(&self) -> Duration {
         self.plan.engine.progress_within() + 2 * self.plan.extra_gap()
     }
@@ -154,6 +155,7 @@ impl ScenarioRun {
         self.context.recorder.now()
     }
 
+    /// Appends an event to the run's history.
     pub fn record(&self, event: Event) {
         self.context.recorder.record(event);
     }
@@ -205,15 +207,15 @@ impl ScenarioRun {
         self.record(Event::Phase(PhaseMark { at, phase, quorum }));
     }
 
-    /// Waits until all clients are served, before the first fault. If they are not, the fault follows
-    /// anyway.
+    /// Begins the phase before the first fault, and waits until all clients are served. A timeout is recorded
+    /// as a failed expectation; only other errors of [`Self::acks`] are returned.
     pub async fn before(&self) -> Result<(), ScenarioError> {
         self.phase(Phase::Before, true);
         self.expect_in_time(self.acks("load before the fault").await)
     }
 
-    /// Records that all faults are healed, starts new clients and a rebalance, waits for acks, and
-    /// runs the final checks.
+    /// Records that all faults are healed, starts new clients and a rebalance, waits for acks, and runs the
+    /// final checks. Fails if the cluster does not complete one of these steps in time.
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
         self.all_healed();
         self.phase(Phase::After, true);
@@ -229,9 +231,8 @@ impl ScenarioRun {
         self.record(Event::Healed(Healed { at }));
     }
 
-    /// Waits until as many new records are acked as the plan and the checker require for a phase.
-    /// Each partition under load must get at least half of what an even distribution would give it.
-    /// Then waits until the consumers follow.
+    /// Shows `step` as progress, and waits until a phase's worth of new records is acked, with at least half
+    /// of an even share on each partition under load. Then waits for the consumers. Fails on a timeout.
     pub async fn acks(&self, step: &str) -> Result<(), ScenarioError> {
         self.step(step);
         let wanted = self.plan.messages.max(LEAST_ACKS + LEAST_ACKS / 10);
@@ -274,12 +275,12 @@ impl ScenarioRun {
         })
     }
 
-    /// The offset after the last acked record of a partition.
+    /// The offset after the last acked record of a partition, or 0 if there is none.
     pub fn acked_end(&self, partition: TopicPartition) -> i64 {
         self.context.recorder.acked_end(partition)
     }
 
-    /// Waits until `wanted` records are acked in total.
+    /// Waits until `wanted` records are acked in total. Fails after [`Self::limit`] plus 1 ms per record.
     pub async fn all_acked(&self, wanted: u64) -> Result<(), ScenarioError> {
         // The deadline assumes a rate of at least 1,000 acked records a second.
         let within = self.limit() + Duration::from_millis(wanted);
@@ -292,7 +293,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until a node's metadata names a leader of the partition, and returns the leader.
+    /// Waits until a node's metadata names a leader of the partition, and returns the leader. Fails if that
+    /// takes longer than [`Self::limit`].
     pub async fn leader(&self, partition: TopicPartition) -> Result<NodeId, ScenarioError> {
         until_now("a partition has a leader", self.limit(), || {
             let leader = self.context.leaders.of(partition);
@@ -302,7 +304,8 @@ impl ScenarioRun {
     }
 
     /// Waits until every partition of a topic has a leader that is not in `old`, or has had one since the
-    /// last fault began: a broker on another machine may be back already, and lead again.
+    /// last fault began: a broker on another machine may be back already, and lead again. Fails if that takes
+    /// longer than [`Self::limit`].
     pub async fn replaced(&self, topic: &LoadTopic, old: &[NodeId]) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
         until_now("new leaders are elected", self.limit(), || {
@@ -328,13 +331,15 @@ impl ScenarioRun {
         .await
     }
 
-    /// Ends a fault and waits until the affected nodes or links work again.
+    /// Ends a fault and waits until the affected nodes or links work again. Fails if the cluster does not
+    /// support faults, or the fault cannot be reverted.
     pub async fn end(&mut self, fault: FaultNumber) -> Result<(), ScenarioError> {
         self.step("ending the fault");
         self.nemesis()?.end(fault).await
     }
 
-    /// Waits until a restarted node has caught up with every leader and is in every ISR again.
+    /// Waits until a restarted node has caught up with every leader and is in every ISR again. Fails if a
+    /// partition takes longer than [`Self::limit`].
     pub async fn rejoined(&self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for the node to catch up");
         for topic in &self.topics {
@@ -403,7 +408,7 @@ impl ScenarioRun {
         }));
     }
 
-    /// Waits until `length` has passed since `since`.
+    /// Waits until `length` has passed since `since`. Fails only if `since` is more than [`Self::limit`] in the future.
     pub async fn until_after(&self, since: Micros, length: Duration) -> Result<(), ScenarioError> {
         until_now("time passes", length + self.limit(), || {
             match self.now().since(since) {

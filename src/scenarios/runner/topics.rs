@@ -18,7 +18,8 @@ enum Replicas {
 }
 
 impl ScenarioRun {
-    /// Creates a topic and waits until every node reports its leaders and all replicas are in sync.
+    /// Creates a topic, records it in the history, and waits until every node reports its leaders and all
+    /// replicas are in sync. Fails if the creation fails or the wait times out.
     pub async fn topic(
         &mut self,
         suffix: &str,
@@ -30,7 +31,8 @@ impl ScenarioRun {
         self.record_topic(name, partitions, Replicas::Stay).await
     }
 
-    /// Like [`Self::topic`], for a topic whose replicas the scenario moves.
+    /// Like [`Self::topic`], creates a topic and waits until it is in sync, but its replicas may be
+    /// reassigned later. Fails if the creation fails or the wait times out.
     pub async fn movable_topic(
         &mut self,
         suffix: &str,
@@ -98,7 +100,8 @@ impl ScenarioRun {
         Ok(name)
     }
 
-    /// Creates and deletes topics, so that the scenario starts with a long metadata log.
+    /// Creates and deletes topics, so that the scenario starts with a long metadata log. Fails if one cannot
+    /// be created or deleted.
     pub async fn create_older_topics(&self, topics: usize) -> Result<(), ScenarioError> {
         self.step("creating and deleting topics");
         for number in 0..topics {
@@ -108,7 +111,8 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Like [`Self::remove`], and records the deletion in the history.
+    /// Deletes a topic, waits until no node lists it, and records that in the history. Fails if the deletion
+    /// fails or the wait times out.
     pub async fn delete(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.remove(&topic.name).await?;
         self.note_deleted(topic);
@@ -120,8 +124,8 @@ impl ScenarioRun {
         self.record(Event::TopicDeleted(TopicDeleted { at, topic }));
     }
 
-    /// Ends the load on a topic and reads its replicas. Then deletes the topic while a node is down,
-    /// and creates it again when the node is back.
+    /// Ends the load on a topic and reads its replicas. Then kills `node`, deletes the topic, restarts the
+    /// node, and returns the recreated topic. Fails if a step is rejected or times out.
     pub async fn create_again(
         &mut self,
         topic: &LoadTopic,
@@ -140,7 +144,7 @@ impl ScenarioRun {
         self.topic(&suffix, topic.partitions, &[]).await
     }
 
-    /// Deletes a topic, and waits until no node lists it.
+    /// Deletes a topic, and waits until no node lists it. Fails if the deletion fails or the wait times out.
     pub async fn remove(&self, name: &str) -> Result<(), ScenarioError> {
         self.ask_to_delete(name).await?;
         self.unlisted(name).await

@@ -56,6 +56,7 @@ pub struct Cursor {
 }
 
 impl Cursor {
+    /// A reader of one partition whose first fetch is at the offset `position`.
     pub fn new(
         context: &RunContext,
         topic: &LoadTopic,

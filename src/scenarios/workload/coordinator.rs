@@ -36,6 +36,7 @@ pub struct FinalAnswer<A> {
 }
 
 impl CoordinatorClient {
+    /// A client for the coordinator of `key`, a group id or a transactional id. It connects on first use.
     pub fn new(context: &RunContext, of: CoordinatorOf, key: Arc<str>) -> Self {
         Self {
             context: context.clone(),
@@ -76,7 +77,7 @@ impl CoordinatorClient {
         }
     }
 
-    /// Repeats a request until it succeeds.
+    /// Repeats a request, without a time limit, until `code` finds the error code 0 in its answer.
     pub async fn call_until_ok<R: Api + Clone>(
         &mut self,
         request: R,

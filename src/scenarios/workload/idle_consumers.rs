@@ -31,7 +31,8 @@ pub struct IdleConsumers {
 }
 
 impl IdleConsumers {
-    /// `topic` has one empty partition with a replica on every node, and is not in the history.
+    /// Starts consumers on every broker that wait for the first record of `topic`. The topic must have one
+    /// empty partition with a replica on every node, and must not be in the history.
     pub fn start(context: &RunContext, topic: String) -> Self {
         let brokers = context.brokers.values().flat_map(|addr| [*addr; PER_NODE]);
         Self {

@@ -116,6 +116,7 @@ impl From<MembershipError> for NextAction {
 }
 
 impl Member {
+    /// A member of the consumer group of `topic` that has not joined yet. It leaves when `stop` turns true.
     pub fn new(
         context: &RunContext,
         topic: &LoadTopic,

@@ -131,7 +131,7 @@ type ObservedLeaders = BTreeMap<TopicPartition, (i32, Option<NodeId>)>;
 pub struct Leaders(Arc<Mutex<ObservedLeaders>>);
 
 impl Leaders {
-    /// Records a leader that a node reported.
+    /// Stores `leader` as the partition's leader, unless the same or a higher leader epoch is known.
     pub fn note(&self, partition: TopicPartition, epoch: i32, leader: NodeId) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = table.entry(partition).or_insert((epoch, Some(leader)));

@@ -422,6 +422,7 @@ impl Workload {
         self.generations.iter().all(is_same)
     }
 
+    /// Whether a transaction is being kept open after [`Self::keep_transaction_open`].
     pub fn has_open_transaction(&self) -> bool {
         *self.keep_open.borrow() == KeepOpen::Open
     }
@@ -489,6 +490,7 @@ fn holds(context: &RunContext, partition: TopicPartition, node: NodeId) -> bool 
     context.recorder.with_history(holds)
 }
 
+/// Collects the nodes' Kafka addresses into a shared map.
 pub fn brokers(nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>) -> Brokers {
     Arc::new(nodes.into_iter().collect())
 }

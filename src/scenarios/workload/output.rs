@@ -51,7 +51,8 @@ impl Output {
         }
     }
 
-    /// Returns new values: this partition's share of `all`. `None` if there are fewer than partitions.
+    /// Allocates value ids for this partition's share of a transaction of `all` records. `None` if the share
+    /// is empty, which can happen with fewer records than partitions.
     pub fn take_share(&mut self, all: u32) -> Option<ValueRange> {
         let records = (all + self.partition.1) / self.config.output.partitions;
         let first = ValueId::of(self.lane, self.sent);

@@ -33,7 +33,7 @@ macro_rules! partitions {
 
 type Partition<'a> = (&'a str, i32);
 
-/// Records the first invalid response from these brokers as a failed expectation.
+/// Validates all later responses from these brokers, and records the first invalid one as a failed expectation.
 pub fn check_responses(recorder: &Recorder, brokers: &Brokers) {
     let check = Arc::new(ProtocolCheck {
         recorder: recorder.clone(),

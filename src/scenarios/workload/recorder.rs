@@ -89,7 +89,7 @@ impl Recorder {
         plain + state.extra_timeout + state.slowdown
     }
 
-    /// Records an answer that is wrong whatever else happens, as a failed expectation.
+    /// Records in the history that the expectation `what` has failed, for the reason `why`.
     pub fn record_broken(&self, what: &str, why: String) {
         self.record(Expectation::broken(self.now(), what, why).into());
     }
@@ -132,14 +132,17 @@ impl Recorder {
         Some(pause)
     }
 
+    /// Sets the allowance for a slow or distant cluster that [`Self::timeout`] adds to each timeout.
     pub fn set_extra_timeout(&self, extra_timeout: Duration) {
         self.state().extra_timeout = extra_timeout;
     }
 
+    /// Sets the allowance for the machine's current delays that [`Self::timeout`] adds to each timeout.
     pub fn set_slowdown(&self, slowdown: Duration) {
         self.state().slowdown = slowdown;
     }
 
+    /// Appends an event to the history, unless that is closed. [`Self::finish`] reports any failure to record.
     pub fn record(&self, event: Event) {
         if let Event::Produce(attempt) = &event
             && attempt.is_acked()
@@ -173,7 +176,7 @@ impl Recorder {
         recording.map_or_else(T::default, |recording| read(recording.history()))
     }
 
-    /// The offset after the last acked record of a partition.
+    /// The offset after the last acked record of a partition, or 0 if there is none.
     pub fn acked_end(&self, partition: TopicPartition) -> i64 {
         self.with_history(|history| {
             let own = history.attempts.iter();
@@ -193,6 +196,7 @@ impl Recorder {
         self.state().step = step.into();
     }
 
+    /// The current step, the elapsed time and the number of acked records, for the progress display.
     pub fn glance(&self) -> ProgressSnapshot {
         ProgressSnapshot {
             step: self.state().step.clone(),
@@ -201,6 +205,7 @@ impl Recorder {
         }
     }
 
+    /// Allocates a client id that is unique in this run.
     pub fn next_client(&self) -> ClientId {
         ClientId(self.0.clients.fetch_add(1, Ordering::Relaxed))
     }
@@ -210,6 +215,7 @@ impl Recorder {
         self.0.lanes.fetch_add(1, Ordering::Relaxed)
     }
 
+    /// Allocates a fault number that is unique in this run.
     pub fn next_fault(&self) -> FaultNumber {
         FaultNumber(self.0.faults.fetch_add(1, Ordering::Relaxed))
     }
@@ -244,6 +250,7 @@ pub struct PendingEntry<E: Clone + Into<Event>> {
 }
 
 impl<E: Clone + Into<Event>> PendingEntry<E> {
+    /// Holds `entry`, and records it in the history when the returned value is dropped.
     pub fn new(recorder: &Recorder, entry: E) -> Self {
         Self {
             recorder: recorder.clone(),

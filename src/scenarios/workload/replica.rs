@@ -61,7 +61,7 @@ impl Replica<'_> {
         reading.run(self, patience).await
     }
 
-    /// [`Self::read`] with `read_committed`.
+    /// Reads the offsets below `goal` with `read_committed`. Stops early like [`Self::read`].
     pub async fn read_stable(self, goal: i64, patience: Duration) -> StableRead {
         let reading = ReplicaReadState::new(self, 0..goal, READ_COMMITTED);
         let read = reading.run(self, patience).await;

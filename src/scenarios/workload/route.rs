@@ -24,17 +24,19 @@ pub type Brokers = Arc<BTreeMap<NodeId, SocketAddr>>;
 pub struct SilentBrokers(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 
 impl SilentBrokers {
-    /// Adds a broker if the error is a timeout.
+    /// Marks a broker as unresponsive if the error is a timeout.
     pub fn note_failure(&self, node: NodeId, error: &ClientError) {
         if matches!(error, ClientError::Timeout { .. }) {
             self.table().insert(node, Instant::now());
         }
     }
 
+    /// Marks a broker as responsive again.
     pub fn note_response(&self, node: NodeId) {
         self.table().remove(&node);
     }
 
+    /// Whether a request to the broker has timed out within the last `SKIPPED_FOR`, with no response since.
     pub fn contains(&self, node: NodeId) -> bool {
         self.table()
             .get(&node)
@@ -69,7 +71,8 @@ pub struct BrokerRotation {
 }
 
 impl BrokerRotation {
-    /// The first broker is `first`, or any broker if `first` is `None` or not in `brokers`.
+    /// A rotation that starts at `first`, or at any broker if that is `None` or not in `brokers`. Its
+    /// connections are numbered from `base + 1`.
     pub fn new(brokers: Brokers, silent: SilentBrokers, first: Option<NodeId>, base: u32) -> Self {
         let known = first.filter(|node| brokers.contains_key(node));
         let any = brokers.keys().next().copied().unwrap_or_default();
@@ -85,12 +88,13 @@ impl BrokerRotation {
         }
     }
 
+    /// The broker that gets the next request.
     pub fn broker(&self) -> NodeId {
         self.at
     }
 
-    /// The connection to the current broker; connects if there is none. An error means that no
-    /// request was sent.
+    /// The connection to the current broker; connects if there is none or it is broken. Fails if connecting
+    /// fails or times out, in which case no request was sent.
     pub async fn line(&mut self) -> Result<&NumberedConnection, ClientError> {
         let at = self.at;
         if self
@@ -128,6 +132,7 @@ impl BrokerRotation {
         self.at = awake.or(first).unwrap_or(self.at);
     }
 
+    /// Remembers the current broker as the leader, after it has acked a batch.
     pub fn note_ack(&mut self) {
         self.last_leader = Some(self.at);
     }

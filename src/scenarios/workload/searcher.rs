@@ -101,7 +101,7 @@ struct Hit {
 }
 
 impl Searcher {
-    /// Searches for the newest records of one partition after the other.
+    /// Searches for the newest records of one partition after the other, until the task is aborted.
     pub async fn run(self) {
         let mut ticks = tokio::time::interval(SAMPLE_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -97,7 +97,7 @@ pub struct OpenTransaction {
 }
 
 impl OpenTransaction {
-    /// Whether a partition has records of it. With few records, the first partition gets none.
+    /// Whether the transaction has written any records. With few records, the first partition gets none.
     pub fn has_written(&self) -> bool {
         !self.pending.entry.values.is_empty()
     }
@@ -163,12 +163,14 @@ impl Session {
         self.cursor.position > self.position
     }
 
+    /// Whether committed transactions cover every record acked so far in the input partition.
     pub fn has_processed_all(&self) -> bool {
         let recorder = &self.config.context.recorder;
         self.position >= recorder.acked_end(self.config.input)
     }
 
-    /// Begins a transaction for the records that were read, and writes to the first partition.
+    /// Begins a transaction for the input records that were read, and writes the first output partition's
+    /// share. Pass the result, which holds any broker error, to [`Self::end_transaction`].
     pub async fn begin_transaction(&mut self) -> OpenTransaction {
         let recorder = &self.config.context.recorder;
         let now = recorder.now();
@@ -212,8 +214,8 @@ impl Session {
         open.note("AddOffsetsToTxn", added.await.code);
     }
 
-    /// Writes to the other partitions, commits the position and ends the transaction. An error says
-    /// why the session cannot go on.
+    /// Writes to the remaining output partitions, adds the input offset, and commits or aborts the
+    /// transaction. Fails if a broker has rejected one of its requests; the session cannot go on then.
     pub async fn end_transaction(
         &mut self,
         mut open: OpenTransaction,

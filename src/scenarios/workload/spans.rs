@@ -28,7 +28,7 @@ impl ClientSpans {
         }
     }
 
-    /// Adds a producer, if it has records and looks for the leader.
+    /// Tracks a producer's active time, unless it sends nothing, stays with one broker, or has a special timeout.
     pub fn add_producer(&mut self, config: &LoadConfig) {
         let (options, pace) = (config.options, config.pace);
         let finds_leader =
@@ -46,10 +46,12 @@ impl ClientSpans {
         self.producers.push((client, config.partition, lasts));
     }
 
+    /// Tracks the time during which a consumer reads `partition`.
     pub fn add_consumer(&mut self, client: LoadClient, partition: TopicPartition) {
         self.consumers.push((client, partition));
     }
 
+    /// Tracks the reads and the commits of the topic's consumer group, on each partition.
     pub fn add_group(&mut self, topic: &LoadTopic) {
         for partition in topic.all() {
             self.add_consumer(LoadClient::GroupReads, partition);
@@ -57,10 +59,12 @@ impl ClientSpans {
         }
     }
 
+    /// The tracked consumers, each with the partition that it reads.
     pub fn consumers(&self) -> &[(LoadClient, TopicPartition)] {
         &self.consumers
     }
 
+    /// Marks the current time as the start of every client's span.
     pub fn begin(&mut self) {
         self.began = Some(self.recorder.now());
     }
@@ -70,7 +74,8 @@ impl ClientSpans {
         self.load_stopped.get_or_insert(self.recorder.now());
     }
 
-    /// Records the span of each client. Those of consumers end now.
+    /// Records in the history when each client was active: producers at most until the load stopped,
+    /// consumers until now. Does nothing before [`Self::begin`].
     pub fn record(&self) {
         let Some(began) = self.began else { return };
         let now = self.recorder.now();

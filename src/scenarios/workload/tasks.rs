@@ -9,7 +9,7 @@ pub async fn join(clients: &mut JoinSet<()>) {
     }
 }
 
-/// A panic of a client is a bug in this program: it ends the scenario.
+/// Resumes the panic of a client task, if it had one. That is a bug in this program, so it ends the scenario.
 pub fn resume_panic(ended: Result<(), JoinError>) {
     if let Err(error) = ended
         && error.is_panic()

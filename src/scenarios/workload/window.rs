@@ -28,6 +28,7 @@ enum State {
 }
 
 impl Batch {
+    /// An unsent batch. `first` is the position of its first record among the producer's records for the partition.
     pub fn new(bytes: Bytes, first: u64, records: u32, sequence: i32) -> Self {
         Self {
             bytes,
@@ -64,7 +65,7 @@ pub struct Window {
 const MAX_SEQUENCE_ERRORS: u32 = 40;
 
 impl Window {
-    /// `most` is the maximum number of batches in flight.
+    /// An empty window that allows at most `most` batches in flight.
     pub fn new(most: usize) -> Self {
         Self {
             batches: VecDeque::new(),
@@ -79,6 +80,7 @@ impl Window {
         self.batches.is_empty()
     }
 
+    /// Whether the oldest pending batch is the one that begins at record number `first`.
     pub fn is_oldest(&self, first: u64) -> bool {
         self.batches
             .front()
@@ -95,6 +97,7 @@ impl Window {
         !self.probing && !self.failed && self.batches.len() < self.most
     }
 
+    /// Queues a batch for sending. The caller checks [`Self::has_room`] first.
     pub fn push(&mut self, batch: Batch) {
         self.batches.push_back(batch);
     }
@@ -111,12 +114,12 @@ impl Window {
         Some(next.clone())
     }
 
-    /// Puts back a batch that could not be sent.
+    /// Queues the batch that begins at `first` again, after it could not be sent. Returns the producer's next step.
     pub fn withdraw(&mut self, first: u64) -> NextStep {
         self.settle(first, AttemptDecision::Retry)
     }
 
-    /// Applies the result of an attempt to the batch that begins at `first`.
+    /// Applies the result of an attempt to the batch that begins at `first`. Returns the producer's next step.
     pub fn settle(&mut self, first: u64, next: AttemptDecision) -> NextStep {
         let Some(place) = self.batches.iter().position(|batch| batch.first == first) else {
             return NextStep::None;

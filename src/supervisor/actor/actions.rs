@@ -12,7 +12,8 @@ use crate::supervisor::process::event::NodeEvent;
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
-    /// Fails if the cluster is stopping, a node cannot be started, or a quota cannot be removed.
+    /// Applies a control command without waiting for the nodes. Fails if the cluster is stopping (except for
+    /// `Down`), a node cannot be started, or a disk quota cannot be removed.
     pub fn execute(&mut self, command: Command) -> Result<(), ControlError> {
         if command != Command::Down {
             self.require_running()?;

@@ -33,6 +33,7 @@ pub struct ControlContext {
 }
 
 impl ControlContext {
+    /// The last published cluster status, with the remaining time of each fault brought up to date.
     pub fn current(&self) -> ClusterStatus {
         let mut status = ClusterStatus::clone(&self.status.borrow());
         status.count_down(Instant::now());
@@ -45,7 +46,8 @@ impl ControlContext {
         self.ask(|answer| Event::Command { command, answer }).await
     }
 
-    /// Sends an event that has an answer, and returns the answer. Fails if the event loop has ended.
+    /// Sends the event loop the event that `event` builds around a reply channel, and waits for the reply.
+    /// Fails if the reply is an error, or the loop has ended.
     pub async fn ask<T>(
         &self,
         event: impl FnOnce(oneshot::Sender<Result<T, ControlError>>) -> Event,

@@ -112,6 +112,7 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
+    /// A supervisor whose nodes are not started yet. The start timeout counts from `began`.
     pub fn new(
         prepared: PreparedCluster,
         (relays, clients): (Option<Relays>, Option<ClientRelays>),
@@ -165,8 +166,8 @@ impl Supervisor {
         }
     }
 
-    /// Starts the nodes and runs until all have exited. Then removes the directory of an ephemeral
-    /// cluster.
+    /// Starts the nodes and runs until the cluster has stopped. Returns why it stopped, and an error if the
+    /// directory of an ephemeral cluster could not be removed.
     pub async fn run(mut self) -> (SupervisorExit, Result<(), DirectoryError>) {
         self.watch_faults();
         self.complete_phase(StartPhase::Prepared);

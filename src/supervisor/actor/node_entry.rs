@@ -66,7 +66,8 @@ impl NodeEntry {
         }
     }
 
-    /// Records a new process. The task of the process receives what is sent to `commands`.
+    /// Records a new process. The task of the process receives what is sent to `commands`. `log_from` is the
+    /// byte offset at which its output begins in the node's log.
     pub fn on_start(&mut self, pid: u32, commands: mpsc::Sender<ProcessCommand>, log_from: u64) {
         assert!(self.process.is_none(), "one process at a time: {self:?}");
         self.process = Some(RunningProcess {
@@ -117,7 +118,6 @@ impl NodeEntry {
     }
 
     /// When a stopping process gets SIGKILL; `None` if no kill is scheduled.
-    /// Sends SIGKILL if the node has a process, and does not wait for the exit.
     pub fn kill_at(&self) -> Option<Instant> {
         self.process.as_ref()?.kill_at
     }
@@ -139,6 +139,7 @@ impl NodeEntry {
         }
     }
 
+    /// Queues a signal for the node's process, if it has one.
     pub fn signal(&self, signal: Signal) {
         self.send(ProcessCommand::Signal(signal));
     }
@@ -173,7 +174,7 @@ impl NodeEntry {
         }
     }
 
-    /// The node as `status` shows it.
+    /// The node as `status` shows it. `leader` is the metadata leader, if known, and determines the node's role.
     pub fn view(&self, leader: Option<NodeId>) -> NodeView {
         let state = self.state();
         let leader = leader.filter(|_| state.can_answer());

@@ -45,7 +45,7 @@ pub enum SpawnError {
 }
 
 impl SpawnError {
-    /// The error of a command that starts a node of a running cluster.
+    /// Converts this to the error that a command returns when it cannot start a node of a running cluster.
     pub fn in_cluster(&self, cluster: &ClusterSpec) -> ControlError {
         let error = ControlError::of(ControlErrorCode::Precondition, self);
         match self {
@@ -61,7 +61,7 @@ impl SpawnError {
 }
 
 impl Supervisor {
-    /// Spawns every node, after all spec files have been written.
+    /// Writes all spec files, then spawns every node. Stops the cluster if either fails.
     pub fn start_all(&mut self) {
         let ids: Vec<NodeId> = self.spec.node_ids().collect();
         for id in &ids {
@@ -176,6 +176,7 @@ impl Supervisor {
         }
     }
 
+    /// Updates a node's state after an event of its process or probes, and emits the resulting cluster events.
     pub fn on_node_event(&mut self, id: NodeId, event: NodeEvent) {
         let node = &mut self.nodes[id.position()];
         let was_ready = node.observed.ready;
@@ -275,7 +276,7 @@ impl Supervisor {
         }
     }
 
-    /// Sends an event for every change of the client faults.
+    /// Spawns a task that notifies the event loop whenever the client faults change, if there are client relays.
     pub fn watch_faults(&mut self) {
         let Some(mut faults) = self.clients.as_ref().map(ClientRelays::watch) else {
             return;

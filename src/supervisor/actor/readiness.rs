@@ -47,6 +47,7 @@ impl ClusterStart {
         }
     }
 
+    /// When the start fails: at its timeout, or earlier if a node stays stuck on lost log entries.
     pub fn deadline(&self) -> Instant {
         let stuck = self.stuck_since.map(|since| since + STUCK_FOR);
         stuck.map_or(self.deadline, |stuck| stuck.min(self.deadline))
@@ -210,6 +211,7 @@ impl Supervisor {
         self.fail(error.with_details(details), Problem::StartFailed(id));
     }
 
+    /// Stops the cluster as failed, because a node could not be spawned.
     pub fn fail_to_spawn(&mut self, error: &SpawnError) {
         let error = ControlError::of(ControlErrorCode::Precondition, error);
         self.stop_all(SupervisorExit::Failed(error));

@@ -11,8 +11,8 @@ use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode, Fault
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
-    /// Closes the stdin of all nodes at once. They flush and exit without transferring their
-    /// leaderships. The nodes of another engine get a signal instead.
+    /// Begins to stop the cluster for the reason `exit`, unless it is stopping already. Our nodes get their stdin
+    /// closed, and flush and exit without transferring leaderships; those of another engine get a signal.
     pub fn stop_all(&mut self, exit: SupervisorExit) {
         if self.stopping.is_some() {
             return;

@@ -136,12 +136,14 @@ impl ControlError {
         causes.fold(Self::new(code, error.to_string()), Self::fact)
     }
 
+    /// Adds a line of detail to show below the message.
     #[must_use]
     pub fn fact(mut self, fact: impl Into<String>) -> Self {
         self.facts.push(fact.into());
         self
     }
 
+    /// Adds a line of advice on what to do next.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
@@ -162,12 +164,14 @@ impl ControlError {
         Self::of(ControlErrorCode::Precondition, error).with_problem("", Problem::UnusableDirectory)
     }
 
+    /// Sets the kind of problem and the cluster's name, from which the CLI derives its advice.
     #[must_use]
     pub fn with_problem(mut self, cluster: &str, problem: Problem) -> Self {
         self.problem = Some(Box::new((cluster.to_owned(), problem)));
         self
     }
 
+    /// Replaces the machine-readable details for the JSON output.
     #[must_use]
     pub fn with_details(mut self, details: Value) -> Self {
         self.details = details;

@@ -31,7 +31,8 @@ pub enum NodeAction {
 }
 
 impl NodeAction {
-    /// `None` if the action is no fault, or is more than one step.
+    /// The process fault that this action injects. `None` for a start, restart or resume, and for a signal
+    /// that does not end the process.
     pub fn fault(self) -> Option<ProcessFault> {
         match self {
             Self::Kill => Some(ProcessFault::Kill),
@@ -42,6 +43,7 @@ impl NodeAction {
         }
     }
 
+    /// Whether the action makes the node's current process exit, as a restart also does.
     pub fn ends_process(self) -> bool {
         use Signal::{
             SIGCHLD, SIGCONT, SIGPIPE, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGWINCH,

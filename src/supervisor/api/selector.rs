@@ -171,7 +171,8 @@ impl Selector {
         !matches!(self, Self::Nodes(_) | Self::All | Self::Any)
     }
 
-    /// Selects among all nodes, whatever their state. Fails like [`Self::resolve`].
+    /// Resolves the selector among the nodes 1 to `nodes`, whatever their state. Fails if a node does not
+    /// exist, a needed leader is unknown, or too few nodes qualify.
     pub fn choose(
         &self,
         cluster: &str,

@@ -180,6 +180,7 @@ pub struct ActiveFault {
 }
 
 impl ActiveFault {
+    /// A fault that lasts until `ends_at`, or until it is healed if that is `None`.
     /// [`ClusterStatus::count_down`] computes the time that is left.
     pub fn new(id: FaultId, fault: Fault, ends_at: Option<Instant>) -> Self {
         Self {
@@ -202,6 +203,7 @@ impl ClusterStatus {
         }
     }
 
+    /// Where to ask for a node's status: the HTTP metrics port for our own engine, otherwise the Kafka port.
     pub fn status_port(&self, node: &NodeView) -> StatusPort {
         let own = node.ports.metrics.filter(|_| self.engine.is_none());
         own.map_or(StatusPort::Kafka(node.ports.kafka), StatusPort::Http)

@@ -44,7 +44,7 @@ impl ElectionGroup {
         }
     }
 
-    /// `None` if no node reports a leader.
+    /// The current leader of this Raft group. `None` if no node reports one.
     pub async fn leader(&self, status: &ClusterStatus) -> Option<NodeId> {
         match self {
             Self::Metadata => metadata_leader(status),
@@ -105,7 +105,8 @@ pub struct ElectionResult {
 }
 
 impl ElectionMeasurement {
-    /// An election is expected if the action affects the leader but leaves a majority running.
+    /// Prepares to time the election after an action. One is expected only if the action ends or pauses the
+    /// leader but leaves a majority running.
     pub fn expected(
         group: ElectionGroup,
         old_leader: Option<NodeId>,

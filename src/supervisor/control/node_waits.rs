@@ -73,6 +73,7 @@ fn timed_out(
     facts.fold(error, ControlError::fact)
 }
 
+/// The entries of `status` for the given nodes.
 pub fn selected<'a>(
     status: &'a ClusterStatus,
     nodes: &'a [NodeId],

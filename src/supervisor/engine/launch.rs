@@ -21,12 +21,13 @@ pub struct NodeTemplates<'a> {
 }
 
 impl NodeTemplates<'_> {
-    /// The name and the text of each file.
+    /// The name and the text of each file that the engine needs for this node, with placeholders filled in.
     pub fn files(&self) -> impl Iterator<Item = (&str, String)> {
         let files = self.engine.file.files.iter();
         files.map(|(name, text)| (name.get_ref().as_str(), self.fill(text, self.node)))
     }
 
+    /// The command line and environment that start this node, with the format step if that is still needed.
     pub fn command(&self) -> EngineCommand {
         let (file, directory) = (&self.engine.file, self.dir.node(self.node));
         let expand = |template| self.fill(template, self.node);

@@ -25,7 +25,7 @@ pub struct NodePoller {
 }
 
 impl NodePoller {
-    /// Sends an event for each change, until the task is aborted.
+    /// Polls the node's readiness, brokers and leader, and sends an event for each change, until the task is aborted.
     pub async fn run(self, events: mpsc::Sender<impl From<ProcessEvent>>) {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -104,7 +104,7 @@ fn locked(name: &ClusterName, directory: &Path, why: &str) -> ControlError {
 }
 
 impl ClusterHandle {
-    /// Fails if the cluster is not running.
+    /// Returns a handle to the supervisor of the named cluster. Fails if the cluster is not running.
     pub async fn connect(user_dirs: &UserDirs, name: &ClusterName) -> Result<Self, ControlError> {
         let dir = find_dir(user_dirs, name)?;
         let handle = Self {
@@ -117,14 +117,14 @@ impl ClusterHandle {
         Ok(handle)
     }
 
-    /// Restricts the handle to the supervisor that runs now. After a restart of the cluster, or if another
-    /// one takes its name, calls fail as for a cluster that is not running.
+    /// Restricts the handle to the supervisor that runs now, and fails if there is none. After a restart of
+    /// the cluster, or if another one takes its name, calls fail as for a cluster that is not running.
     pub async fn pinned(self) -> Result<Self, ControlError> {
         let supervisor = peer_pid(self.dial().await?.requests.as_ref());
         Ok(Self { supervisor, ..self })
     }
 
-    /// Tries to connect to the supervisor. Only a `NotRunning` error counts as stopped.
+    /// Whether connecting to the supervisor fails with `NotRunning`. Other errors do not count as stopped.
     pub async fn has_stopped(&self) -> bool {
         let dialed = self.dial().await;
         dialed.is_err_and(|error| error.code == ControlErrorCode::NotRunning)
@@ -134,23 +134,25 @@ impl ClusterHandle {
         &self.dir
     }
 
-    /// The current status, including the nodes' partition counts and lag.
+    /// The current status, including the nodes' partition counts and lag. Fails if the supervisor does not respond.
     pub async fn status(&self) -> Result<ClusterStatus, ControlError> {
         self.request(&Request::Status, ANSWER_TIMEOUT).await
     }
 
-    /// The status without partition counts and lag. A paused node does not delay it.
+    /// The status without partition counts and lag. A paused node does not delay it. Fails if the supervisor
+    /// does not respond.
     pub async fn nodes(&self) -> Result<ClusterStatus, ControlError> {
         self.request(&Request::Nodes, ANSWER_TIMEOUT).await
     }
 
-    /// Starts the nodes that are down, and resumes those that are paused. Does not wait for them.
+    /// Starts the nodes that are down, and resumes those that are paused. Does not wait for them. Fails if
+    /// the cluster is stopping or unreachable, or a node cannot be spawned.
     pub async fn start_all(&self) -> Result<(), ControlError> {
         self.request(&Request::Command(Command::StartAll), ANSWER_TIMEOUT)
             .await
     }
 
-    /// Fails if the cluster is not ready within `timeout`.
+    /// Waits until the cluster is ready, and returns its status. Fails if that takes longer than `timeout`.
     pub async fn wait_ready(&self, timeout: Duration) -> Result<ClusterStatus, ControlError> {
         let request = Request::WaitReady { timeout };
         self.request(&request, timeout + ANSWER_TIMEOUT).await
@@ -192,6 +194,7 @@ impl ClusterHandle {
         self.request(&Request::Heal(scope), ACTION_TIMEOUT).await
     }
 
+    /// A summary of the client traffic so far. Fails if the cluster is unreachable or has no client relays.
     pub async fn activity(&self) -> Result<Activity, ControlError> {
         self.request(&Request::Activity, ANSWER_TIMEOUT).await
     }
@@ -209,8 +212,8 @@ impl ClusterHandle {
             .map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))
     }
 
-    /// Checks that bytes pass from one node to another and back within this time. An error says
-    /// what happened instead.
+    /// Checks that bytes pass from one node to another and back. Fails if the link's address is unknown, the
+    /// connection fails, or no answer arrives `within` this time.
     pub async fn probe_link(
         &self,
         from: NodeId,
@@ -322,15 +325,15 @@ impl ClusterHandle {
         }
     }
 
-    /// Subscribes to all events from now on.
+    /// Subscribes to all events from now on. Fails if the supervisor is unreachable.
     pub async fn subscribe(&self) -> Result<ClusterEvents, ControlError> {
         let mut connection = self.dial().await?;
         self.send(&mut connection, &Request::Subscribe).await?;
         Ok(ClusterEvents { connection })
     }
 
-    /// The supervisor reverts all faults when the returned guard is dropped or this process exits.
-    /// [`FaultGuard::release`] prevents that.
+    /// Returns a guard that makes the supervisor revert all faults when it is dropped or this process exits,
+    /// unless [`FaultGuard::release`] is called. Fails if the supervisor does not respond.
     pub async fn guard(&self) -> Result<FaultGuard, ControlError> {
         let mut connection = self.dial().await?;
         let deadline = Instant::now() + ANSWER_TIMEOUT;
@@ -466,7 +469,7 @@ pub struct FaultGuard {
 }
 
 impl FaultGuard {
-    /// Keeps the active faults when the connection is closed. Fails if the supervisor does not respond.
+    /// Gives up the guard without reverting the active faults. Fails if the supervisor does not respond.
     pub async fn release(mut self) -> Result<(), ControlError> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let connection = &mut self.connection;

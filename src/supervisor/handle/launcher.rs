@@ -120,8 +120,8 @@ impl SupervisorProcess {
             .map(drop)
     }
 
-    /// Like [`Self::stop`]. Each time `hurry` returns, the nodes that are still running are killed,
-    /// as with a second Ctrl-C.
+    /// Stops the cluster and waits for the supervisor to exit. If `hurry` returns, the remaining nodes are
+    /// killed, as with a second Ctrl-C. Fails after [`EXIT_TIMEOUT`], or if the signal or the wait fails.
     pub async fn stop_or_kill(
         mut self,
         mut hurry: impl AsyncFnMut(),

@@ -176,7 +176,8 @@ pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
 pub struct ExitWatcher(Child);
 
 impl ExitWatcher {
-    /// Runs a command of the user, and kills it after `limit`. Fails if the shell cannot be spawned.
+    /// A watcher that runs the shell `command`, for at most `limit`, when it is dropped or this process
+    /// exits. Fails if the shell cannot be spawned.
     pub fn running(command: &str, limit: Duration) -> io::Result<Self> {
         let seconds = limit.as_secs().max(1);
         let timer = format!("trap 'kill $!; exit' TERM; sleep {seconds} & wait $! && kill -9 0");
@@ -184,8 +185,8 @@ impl ExitWatcher {
         Self::spawn(&script, command)
     }
 
-    /// Kills the process group that `leader` leads. `PDEATHSIG` exists on Linux only, and does not reach the
-    /// children of a process. Fails if the shell cannot be spawned.
+    /// A watcher that kills the process group of `leader` when it is dropped or this process exits. `PDEATHSIG` exists
+    /// on Linux only, and does not reach a process's children. Fails if the shell cannot be spawned.
     pub fn killing_group_of(leader: &Child) -> io::Result<Self> {
         let pid = leader
             .id()
@@ -241,7 +242,7 @@ pub async fn shell_command(script: &str, stderr: File) -> io::Result<ExitStatus>
 }
 
 impl NodeProcess {
-    /// `None` once the process was reaped.
+    /// The process id; `None` once the process was reaped.
     pub fn pid(&self) -> Option<u32> {
         self.child.id()
     }

@@ -38,7 +38,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(1);
 /// Pause between two checks whether another program has resumed a paused process.
 const CHECK_PAUSED_EVERY: Duration = Duration::from_millis(100);
 
-/// Runs until the process is reaped.
+/// Applies `commands` to a node's process and sends its reports, pauses and exit to `events`, until it is reaped.
 pub async fn run(
     process_id: NodeProcessId,
     mut process: NodeProcess,

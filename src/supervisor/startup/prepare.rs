@@ -430,7 +430,8 @@ pub struct DryRun {
     pub notices: Vec<String>,
 }
 
-/// Returns what a request would start, or why it could not, without starting anything.
+/// Returns what a request would start, without starting anything. Fails if the request is invalid or
+/// contradicts the stored cluster, or its ports are not available.
 pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, StartError> {
     let (directory, stored) = stored(user_dirs, request)?;
     let mut notices = Vec::new();

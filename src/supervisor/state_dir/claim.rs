@@ -100,7 +100,8 @@ impl ClaimedDir {
         Ok(())
     }
 
-    /// Like [`Self::wipe`], but removes the log even if it is not empty.
+    /// Removes the cluster's directory like [`Self::wipe`], and the supervisor's log even if it is not empty.
+    /// Fails if the directory lacks our marker, or a file cannot be emptied or removed.
     pub fn wipe_with_log(self) -> Result<(), DirectoryError> {
         if self.log.exists() {
             super::create_file(&self.log).map_err(io_error("empty", &self.log))?;

@@ -70,7 +70,7 @@ impl ClusterDir {
         write(&self.node_data(node).join(LEDGER), "")
     }
 
-    /// False when the node has dropped its unsynced data.
+    /// Whether a simulated power loss was requested, and the node has not yet dropped its unsynced data.
     pub fn is_power_loss_pending(&self, node: NodeId) -> bool {
         self.node_data(node).join(POWER_CUT).exists()
     }

@@ -166,7 +166,7 @@ impl ClusterDir {
         self.path.join(FORMED).exists()
     }
 
-    /// Records that the cluster has been ready once.
+    /// Records that the cluster has been ready once. Fails if the file cannot be written.
     pub fn set_formed(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(FORMED);
         create_file(&path)
@@ -180,7 +180,8 @@ impl ClusterDir {
         Ok(OsString::from_vec(path).into())
     }
 
-    /// Stores the path of the control socket, so that a command finds it in any environment.
+    /// Stores the path of the control socket, so that a command finds it in any environment. Fails if the
+    /// file cannot be written.
     pub fn set_socket(&self, socket: &Path) -> Result<(), DirectoryError> {
         let path = self.path.join(CONTROL);
         let written =
@@ -188,13 +189,13 @@ impl ClusterDir {
         written.map_err(io_error("write", &path))
     }
 
-    /// False only if both copies of the spec are certainly gone.
+    /// Whether a cluster spec may be stored here. False only if both copies are certainly gone.
     pub fn may_have_spec(&self) -> bool {
         let files = [self.spec_file(), self.spec_copy()];
         files.iter().any(|file| file.try_exists().unwrap_or(true))
     }
 
-    /// Creates the marker, without which no command finds the directory.
+    /// Creates the marker, without which no command finds the directory. Fails if the file cannot be written.
     pub fn mark(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(MARKER);
         create_file(&path)
@@ -202,7 +203,8 @@ impl ClusterDir {
             .map_err(io_error("create", &path))
     }
 
-    /// Makes the nodes' logs stay in this directory when the cluster is removed.
+    /// Makes the nodes' logs stay in this directory when the cluster is removed. Fails if the marker file for
+    /// that cannot be created.
     pub fn keep_logs(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(KEEP_LOGS);
         create_file(&path)
@@ -277,7 +279,7 @@ impl ClusterDir {
         }
     }
 
-    /// Stores the spec durably and atomically.
+    /// Stores both copies of the spec, each durably and atomically. Fails on a serialization or I/O error.
     pub fn save_spec(&self, spec: &ClusterSpec) -> Result<(), DirectoryError> {
         let path = self.spec_file();
         let text = sealed(&path, spec)?;
@@ -286,9 +288,8 @@ impl ClusterDir {
         write_atomic(&copy, text.as_bytes()).map_err(io_error("write", &copy))
     }
 
-    /// Creates the directory of a node and writes its spec file.
-    ///
-    /// The file is written again at each start, so it is not synced.
+    /// Creates the directory of a node and writes its spec file, without a sync because each start writes it
+    /// again. Fails on a serialization or I/O error.
     pub fn write_node_spec(
         &self,
         node: NodeId,
@@ -299,6 +300,7 @@ impl ClusterDir {
         self.write_node_file(node, NODE_SPEC, &sealed(&self.node_spec(node), spec)?)
     }
 
+    /// Creates or replaces the file `name` in a node's directory. Fails if that is missing, or on an I/O error.
     pub fn write_node_file(
         &self,
         node: NodeId,
@@ -310,6 +312,7 @@ impl ClusterDir {
         written.map_err(io_error("write", &path))
     }
 
+    /// Opens a node's log for appending, or creates it. Fails if the node's directory is missing, or on an I/O error.
     pub fn open_node_log(&self, node: NodeId) -> Result<File, DirectoryError> {
         let path = self.node_log(node);
         open_log(&path).map_err(io_error("open", &path))

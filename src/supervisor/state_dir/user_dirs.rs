@@ -48,6 +48,7 @@ impl UserDirs {
         self.supervisor_logs().join(format!("{name}.log"))
     }
 
+    /// The directory with the logs of detached supervisors.
     pub fn supervisor_logs(&self) -> PathBuf {
         self.data_home.join("chronik-dev/supervisors")
     }

@@ -94,7 +94,8 @@ pub enum PortPlanOwner<'a> {
     Running(&'a ClusterName),
 }
 
-/// Checks whether this machine can run a cluster with this port plan, which must not be empty.
+/// Checks whether this machine can run a cluster with this port plan, which must not be empty. Returns the
+/// findings of all checks, passed or not.
 pub fn examine(user_dirs: &UserDirs, plan: &PortPlan, of: PortPlanOwner<'_>) -> Vec<Finding> {
     let mut findings = vec![open_files(plan.0.len()), ipv6(), sockets(user_dirs)];
     match of {
@@ -124,8 +125,8 @@ fn containers() -> Finding {
     Finding::good("containers", text)
 }
 
-/// All nodes that exited unexpectedly, all partitions without a leader and all lasting retries, in all
-/// running clusters of this user.
+/// Returns findings for the nodes that exited unexpectedly, the partitions without a leader and the operations
+/// that keep being retried, in all running clusters of this user.
 pub async fn outages(user_dirs: &UserDirs) -> Vec<Finding> {
     let mut findings = Vec::new();
     // If the clusters cannot be listed, the check for leftovers reports the error.

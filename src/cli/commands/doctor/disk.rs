@@ -23,8 +23,8 @@ const SYNCS: usize = 21;
 /// The data that is written before each sync.
 const BLOCK: [u8; 4096] = [0; 4096];
 
-/// Checks the disks of these directories, each disk once. If a directory does not exist yet, its
-/// nearest existing parent is checked.
+/// Checks free space and fsync on the disks of these directories, each disk once. If a directory does not exist
+/// yet, its nearest existing parent is checked.
 pub fn examine(directories: &[PathBuf]) -> Vec<Finding> {
     let (mut seen, mut findings) = (BTreeSet::new(), Vec::new());
     for place in directories.iter().map(|directory| existing(directory)) {

@@ -16,7 +16,7 @@ pub struct Line {
 }
 
 impl Line {
-    /// A line without a timestamp gets `before`, the timestamp of the previous line.
+    /// Wraps a line of a node's log. If it has no timestamp, it gets `before`, that of the previous line.
     pub fn new(node: NodeId, text: &str, before: &str) -> Self {
         let own = text.split_whitespace().next().filter(|word| is_stamp(word));
         Self {

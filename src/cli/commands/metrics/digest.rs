@@ -105,7 +105,8 @@ const SYNC: Source<'static> = Source {
     labels: &[],
 };
 
-/// Computes the figures from scrapes, oldest first; `None` if there are no scrapes.
+/// Computes a node's state, rates and latencies from its scrapes (oldest first) since its last start. `None` if
+/// there are no scrapes.
 pub fn digest(shots: &[TimedScrape]) -> Option<NodeFigures> {
     let incarnation = since_last_start(shots);
     let now = &incarnation.last()?.scrape;

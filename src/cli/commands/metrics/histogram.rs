@@ -25,6 +25,7 @@ impl Histogram {
         (grows && last.is_infinite()).then_some(Self { cumulated })
     }
 
+    /// The number of observed values in all buckets together.
     pub fn count(&self) -> f64 {
         self.cumulated.last().map_or(0.0, |(_, count)| *count)
     }

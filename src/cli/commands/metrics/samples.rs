@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::digest::TimedScrape;
 use super::scrape::Scrape;
 
-/// A scrape this many seconds after the first.
+/// Parses Prometheus `text` as a scrape taken `seconds` after the first. Panics if it is invalid.
 pub fn shot(seconds: f64, text: &str) -> TimedScrape {
     TimedScrape {
         at: Duration::from_secs_f64(seconds),
@@ -13,7 +13,7 @@ pub fn shot(seconds: f64, text: &str) -> TimedScrape {
     }
 }
 
-/// Two seconds of a node that appends 2 000 bytes in ten requests and fetches nothing.
+/// Three sample scrapes, a second apart, of a node that appends 2,000 bytes in ten requests and serves no fetch.
 pub fn story() -> Vec<TimedScrape> {
     let scrape = |produced: u32, requests: u32, cpu: f64| {
         format!(

@@ -79,7 +79,7 @@ impl Scrape {
         found.find(|sample| sample.value > 0.0)?.label(label)
     }
 
-    /// The histogram with these labels; `None` if there is none.
+    /// The histogram with this name and these labels; `None` if it is missing or its buckets are invalid.
     pub fn histogram(&self, name: &str, wanted: &[LabelFilter<'_>]) -> Option<Histogram> {
         let buckets = format!("{name}_bucket");
         let bound = |sample: &Sample| Some((sample.label("le")?.parse().ok()?, sample.value));

@@ -11,6 +11,7 @@ const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 /// Width of the CPU bar.
 const BAR: usize = 10;
 
+/// Formats the output of `metrics`: the headline, a summary table of the nodes, and a traffic table.
 pub fn text(headline: &str, nodes: &[NodeDigest], style: Style) -> String {
     let mut parts = vec![
         headline.to_owned(),

@@ -56,7 +56,8 @@ impl RequestArgs {
 }
 
 impl ClientEnds {
-    /// `None` unless one of the two ends is `client` or `client:NAME`.
+    /// Splits text such as `client..2` at `separator` into a client and a node selector. `None` if the
+    /// separator is missing, or neither side is `client` or `client:NAME`.
     pub fn parse(ends: &str, separator: &str) -> Option<Self> {
         let (client, nodes) = if ends.starts_with("client") {
             ends.rsplit_once(separator)?

@@ -33,7 +33,7 @@ pub enum SizeChoice {
 }
 
 impl SizeChoice {
-    /// Sets the record and segment sizes of the plan.
+    /// Returns `plan` with small records and segments for `Small`, and unchanged otherwise.
     pub fn apply(self, mut plan: RunPlan) -> RunPlan {
         if self == Self::Small {
             plan.size = SMALL_SIZE as usize;
@@ -176,7 +176,7 @@ impl Args {
         all.filter(|scenario| self.extended || !scenario.is_extended)
     }
 
-    /// The duration of the scenario `chaos`. `--for` is an error if another scenario is selected.
+    /// How long the scenario `chaos` runs. Fails if `--for` is given and `chosen` includes another scenario.
     pub fn lasting(&self, chosen: &[Scenario]) -> Result<Duration, Failure> {
         let other = chosen.iter().find(|one| **one != catalog::chaos::SCENARIO);
         match (self.lasting, other) {
@@ -215,7 +215,7 @@ impl Args {
         sizes.repeat(self.runs as usize)
     }
 
-    /// Fails before the first run if the report or the JUnit file cannot be written.
+    /// Creates the report directory, if one was requested. Fails if the report or the JUnit file cannot be written.
     pub fn check_outputs(&self) -> Result<(), Failure> {
         let failed = |path: &Path, source| {
             Failure::system(format!("cannot write {}", path.display()), &source)

@@ -25,7 +25,8 @@ use crate::supervisor::{locate, sweep};
 
 pub use arguments::Args;
 
-/// Fails if the arguments do not fit the cluster, a run cannot be completed, or a report cannot be written.
+/// Runs the selected scenarios, or lists all with `--list`. Fails if the arguments do not fit the cluster, a
+/// run cannot be completed, or a report cannot be written.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.list {
         return Ok(list(printer.stdout));

@@ -78,7 +78,7 @@ impl ResultCollector {
     }
 }
 
-/// The error, unless all scenarios passed.
+/// The CLI error for the report's conclusion, with commands that repeat the runs. `None` if all scenarios passed.
 pub fn error(report: &Report) -> Option<Failure> {
     let conclusion = report.conclusion();
     // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A

@@ -48,7 +48,7 @@ mod tests {
     use crate::scenarios::catalog;
 
     #[test]
-    fn every_command_has_a_command_line() {
+    fn a_dashboard_action_shows_its_equivalent_cli_command() {
         let isolate = DashboardCommand::Isolate {
             node: NodeId(2),
             others: vec![NodeId(1), NodeId(3)],

@@ -133,7 +133,7 @@ impl SearchResponse {
         failures.map_or(&[], Vec::as_slice)
     }
 
-    /// Warns about partitions that did not answer, and about a sort field that no hit has.
+    /// Returns warnings about partitions that did not answer, and about a sort field that no hit has.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if let Some(first) = self.failures().first() {

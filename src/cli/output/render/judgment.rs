@@ -14,6 +14,7 @@ use crate::supervisor::escape;
 /// evidence of all listed violations.
 const EXPLAINED: usize = 2;
 
+/// Formats a check report for the terminal: headline, table of invariants, counts and any violations.
 pub fn text(header: &Header, judgment: &CheckReport, style: Style) -> String {
     let mut parts = vec![
         headline(header, judgment, style),

@@ -31,7 +31,7 @@ pub fn counted(count: u64, noun: &str) -> String {
     }
 }
 
-/// The most similar of `names`, if its similarity is above the limit that clap uses for hints.
+/// The entry of `names` most similar to `name`. `None` if none exceeds clap's threshold for suggestions.
 pub fn similar<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let names = names.map(|other| (strsim::jaro(name, other), other));
     let similar = names.filter(|(similarity, _)| *similarity > 0.7);
@@ -39,10 +39,12 @@ pub fn similar<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&
     best.map(|(_, name)| name)
 }
 
+/// Converts `data` to a JSON value. Panics if it cannot be serialized.
 pub fn to_json<T: Serialize>(data: &T) -> Value {
     serde_json::to_value(data).expect("plain data has a JSON form")
 }
 
+/// Serializes `data` to JSON text. Panics if it cannot be serialized.
 pub fn to_raw<T: Serialize>(data: &T) -> Box<RawValue> {
     serde_json::value::to_raw_value(data).expect("plain data has a JSON form")
 }

@@ -43,7 +43,7 @@ pub struct Style {
 }
 
 impl Style {
-    /// No color and no live lines.
+    /// A style without color that never redraws lines, as for a pipe.
     pub fn plain() -> Self {
         Self {
             colored: false,
@@ -81,7 +81,8 @@ impl Style {
         }
     }
 
-    /// Resolves `Auto` from the environment first, then from whether `term` is a terminal.
+    /// Detects the style for the stream `term`. With `Auto`, color depends on the environment first, then on
+    /// whether `term` is a terminal.
     pub fn of(choice: ColorChoice, term: &Term) -> Self {
         let terminal = term.is_term();
         let choice = match choice {
@@ -113,6 +114,7 @@ impl Style {
         self.colored
     }
 
+    /// Returns `text` in the color for `tone`, or unchanged if color is off.
     pub fn tone(self, (tone, text): (Tone, &str)) -> String {
         match tone {
             Tone::Good => self.green(text),
@@ -156,7 +158,7 @@ impl Style {
         self.paint(text, Paint::new().dim())
     }
 
-    /// For search matches: bold, or between « and » without color.
+    /// Returns `text` highlighted as a search match: bold, or between « and » if color is off.
     pub fn found(self, text: &str) -> String {
         if self.colored {
             self.bold(text)

@@ -5,6 +5,7 @@
 use super::Style;
 use crate::scenarios::report::{Line, Report, SpanStyle, summary, title};
 
+/// Formats the summary of all scenario runs for the terminal.
 pub fn text(report: &Report, style: Style) -> String {
     let lines = summary(report);
     let painted: Vec<String> = lines.iter().map(|line| paint(line, style)).collect();

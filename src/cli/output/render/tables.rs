@@ -57,7 +57,7 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
     parts.join("\n")
 }
 
-/// The leader and the term of the Raft group that stores the metadata.
+/// Formats the leader of the metadata Raft group as `leader node-1 (term 3)`, or `no leader`.
 pub fn leader(status: &ClusterStatus) -> String {
     match (&status.leader, status.term) {
         (Some(leader), Some(term)) => format!("leader {leader} (term {term})"),
@@ -77,7 +77,7 @@ fn death(cluster: &str, node: &NodeView, style: Style) -> String {
     )
 }
 
-/// When a fault ends, or the command that ends it.
+/// Describes when a fault ends: `for another 2.0 s`, or `until` and the command that ends it.
 pub fn ends(cluster: &str, fault: &ActiveFault) -> String {
     fault.ends_in_ms.map_or_else(
         || format!("until {}", ending_command(cluster, fault)),
@@ -121,6 +121,7 @@ fn nodes(status: &ClusterStatus, style: Style) -> String {
     table.shown(style)
 }
 
+/// The color tone and the label, such as `◐ degraded`, that display a cluster's state.
 pub fn cluster_state(state: ClusterState) -> (Tone, &'static str) {
     match state {
         ClusterState::Ready => (Tone::Good, "● ready"),
@@ -130,6 +131,7 @@ pub fn cluster_state(state: ClusterState) -> (Tone, &'static str) {
     }
 }
 
+/// The color tone and the label, such as `● ready`, that display a node's state.
 pub fn node_state(node: &NodeView) -> (Tone, &'static str) {
     match node.state {
         NodeState::Ready if node.is_ready() => (Tone::Good, "● ready"),
@@ -143,7 +145,7 @@ pub fn node_state(node: &NodeView) -> (Tone, &'static str) {
     }
 }
 
-/// A node's role in the Raft group that stores the metadata.
+/// The label for a node's role in the metadata Raft group, such as `follower`; `-` for `None`.
 pub fn role(role: Option<ReplicaRole>) -> String {
     or_dash(role.map(|role| match role {
         ReplicaRole::Leader => "leader",
@@ -152,11 +154,12 @@ pub fn role(role: Option<ReplicaRole>) -> String {
     }))
 }
 
+/// Returns the value as text, or `-` for `None`.
 pub fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| String::from("-"), |value| value.to_string())
 }
 
-/// The port plan of `up --dry-run`.
+/// Formats each node's ports as the table that `up --dry-run` prints.
 pub fn plan(plan: &PortPlan) -> String {
     let mut table = Table::new(&["NODE", "KAFKA", "RAFT", "METRICS", "SEARCH"]);
     for (position, ports) in plan.0.iter().enumerate() {

@@ -62,12 +62,12 @@ pub struct PartitionQueue {
 }
 
 impl PartitionQueue {
-    /// For a producer that is not idempotent.
+    /// An empty queue whose batches get no sequence numbers, for a producer that is not idempotent.
     pub fn unnumbered() -> Self {
         Self::new(Numbering::Without)
     }
 
-    /// For an idempotent producer.
+    /// An empty queue whose batches get this producer id and sequence numbers, for an idempotent producer.
     pub fn numbered(identity: ProducerIdentity) -> Self {
         Self::new(Numbering::Of(identity))
     }
@@ -159,7 +159,7 @@ impl PartitionQueue {
         self.in_flight.remove(at)
     }
 
-    /// Whether all earlier records are acked or given up.
+    /// Whether all records before record number `first` are acked or given up.
     pub fn is_head(&self, first: u64) -> bool {
         let before = |batch: &SealedBatch| batch.first < first;
         !self.in_flight.iter().any(before) && !self.ready.iter().any(before)
@@ -174,14 +174,15 @@ impl PartitionQueue {
         self.draining = true;
     }
 
-    /// Gives up all sealed batches that are not in flight. Those in flight are given up when they
-    /// fail.
+    /// Removes and returns all sealed batches that are not in flight, and retires the producer id, if any.
+    /// Batches in flight are given up when they fail.
     pub fn give_up(&mut self) -> VecDeque<SealedBatch> {
         self.spent = matches!(self.numbering, Numbering::Of(_));
         std::mem::take(&mut self.ready)
     }
 
-    /// Gives up all records if none is in flight and the oldest one was due at `due_at` or earlier.
+    /// Removes and returns all queued batches if none is in flight and the oldest record was due at `due_at` or
+    /// earlier. Otherwise returns none.
     pub fn expire(&mut self, due_at: Instant) -> VecDeque<SealedBatch> {
         let oldest = self.ready.front().map(|batch| batch.due_at);
         let expired = oldest
@@ -199,7 +200,7 @@ impl PartitionQueue {
         self.give_up()
     }
 
-    /// Whether batches with the current producer id are no longer sent.
+    /// Whether the producer id was retired by [`Self::give_up`], so that sending needs a new one.
     pub fn is_spent(&self) -> bool {
         self.spent
     }
@@ -214,7 +215,7 @@ impl PartitionQueue {
         self.numbering == Numbering::Wanted
     }
 
-    /// Starts the sequence numbers at 0 with a new producer id.
+    /// Starts the sequence numbers at 0 with a new producer id. Panics if a sealed batch is queued or in flight.
     pub fn identify(&mut self, identity: ProducerIdentity) {
         assert!(
             self.ready.is_empty() && self.in_flight.is_empty(),

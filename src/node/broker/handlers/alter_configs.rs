@@ -33,6 +33,7 @@ pub struct AlterRequest<'a> {
     pub validate_only: bool,
 }
 
+/// Handles AlterConfigs: replaces the configs of topics or brokers. Each resource has its own result.
 pub async fn handle(cx: &HandlerContext, request: &AlterConfigsRequest) -> AlterConfigsResponse {
     let resources = request.resources.iter().map(|resource| ResourceChange {
         resource_type: resource.resource_type,
@@ -46,8 +47,8 @@ pub async fn handle(cx: &HandlerContext, request: &AlterConfigsRequest) -> Alter
     respond(request, alter(cx, changes).await)
 }
 
-/// Makes the valid changes. Each resource has its own result, in the same order. A resource fails if
-/// it is unknown, or if its change is invalid or not committed in time.
+/// Validates config changes and, unless `validate_only` is set, commits them. Returns one result per resource, in
+/// order. A resource fails if it is unknown, or if its change is invalid or not committed in time.
 pub async fn alter(cx: &HandlerContext, request: AlterRequest<'_>) -> Vec<Result<(), ApiError>> {
     // Another node may have just created a topic. If the barrier fails, the change fails as well.
     let _ = cx.cluster.read_barrier().await;
@@ -131,8 +132,8 @@ pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiEr
     }
 }
 
-/// Returns the new value of a config if it is valid for this type of resource. Otherwise fails with
-/// `InvalidRequest` (a null value or a broker config) or `InvalidConfig`.
+/// Returns `value` if it is valid for the config `name` of the resource type `kind`. Fails with `InvalidRequest` for a
+/// null value or an invalid broker config, and with `InvalidConfig` for an invalid topic config.
 pub fn checked_value(kind: i8, name: &str, value: Option<&StrBytes>) -> Result<String, ApiError> {
     let value = required_value(name, value)?;
     let (checked, code) = match kind {
@@ -149,7 +150,7 @@ pub fn checked_value(kind: i8, name: &str, value: Option<&StrBytes>) -> Result<S
     Ok(value)
 }
 
-/// Fails with `InvalidRequest` if the value of the config `name` is null.
+/// Returns `value`, the value of the config `name`, as a string. Fails with `InvalidRequest` if it is null.
 pub fn required_value(name: &str, value: Option<&StrBytes>) -> Result<String, ApiError> {
     value.map(ToString::to_string).ok_or_else(|| {
         let message = format!("{name}: this operation needs a value");

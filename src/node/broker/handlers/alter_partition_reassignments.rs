@@ -24,6 +24,7 @@ use crate::node::metadata::MetadataImage;
 /// The first version in which a client can forbid changes of the replication factor.
 const FACTOR_CHECK: i16 = 1;
 
+/// Handles AlterPartitionReassignments: starts or cancels replica moves, without waiting for them to finish.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -17,8 +17,8 @@ use crate::node::planted_bugs::{
 };
 use crate::protocol::records::{self, BatchHeader};
 
-/// Bugs `last-record-dropped`, `value-corrupted` and `wrong-partition`: the batch that is appended
-/// for a produce request, and the partition that gets it.
+/// Returns the partition to append to and the batch to append. Both are as requested, unless the planted bug
+/// `last-record-dropped`, `value-corrupted` or `wrong-partition` changes them.
 pub fn produced(
     cluster: &Cluster,
     requested: Arc<Partition>,
@@ -39,8 +39,8 @@ pub fn produced(
     (requested, batch)
 }
 
-/// Bugs `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`: the error that a
-/// leader returns instead of appending a batch. `None` if no bug applies to this batch.
+/// The error that a leader returns instead of appending `batch` under the planted bug `unknown-id-after-restart`,
+/// `ack-as-duplicate` or `late-for-idempotent`. `None` if no bug applies to this batch.
 pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
     if planted(Bug::UnknownIdAfterRestart)
         && BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= FIRST_UNKNOWN_ID)
@@ -62,8 +62,7 @@ pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError>
     }
 }
 
-/// Bug `plain-batch-stored-twice`: a batch that is appended in addition. `None` if no bug applies to
-/// this batch.
+/// A copy of `batch` to append again if the planted bug `plain-batch-stored-twice` applies to it; otherwise `None`.
 pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
     let is_due = planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && is_due(batch);
     is_due.then(|| batch.clone())
@@ -73,8 +72,8 @@ fn is_idempotent(batch: &[u8]) -> bool {
     BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= 0)
 }
 
-/// Bugs `fetch-skips-a-batch`, `fetch-repeats-a-batch` and `torn-read`: the batches of a fetch
-/// response.
+/// Returns the batches for a fetch response: unchanged, unless the planted bug `fetch-skips-a-batch`,
+/// `fetch-repeats-a-batch` or `torn-read` drops or repeats one.
 pub fn fetched(batches: Bytes, isolation: Isolation) -> Bytes {
     static ANSWERS: TriggerCounter = TriggerCounter::new();
     let tears = planted(Bug::TornRead) && isolation == Isolation::ReadCommitted && !is_restarted();
@@ -102,8 +101,8 @@ fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition
     led.max_by_key(|other| other.topic() == requested.topic())
 }
 
-/// Bugs `consumers-starve` and `passive-followers`: whether a fetch that waits for `min_bytes`
-/// gets no records. The final reads of a scenario wait for one byte.
+/// Whether the planted bug `consumers-starve` or `passive-followers` withholds all records from a fetch. The former
+/// spares fetches with `min_bytes` up to 1, such as the final reads of a scenario.
 pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
     match serving {
         ServingRole::Leader { epoch } => {
@@ -113,7 +112,8 @@ pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
     }
 }
 
-/// Bug `out-of-range-once`: whether a fetch of up to `max_bytes` is rejected.
+/// Whether the planted bug `out-of-range-once` rejects this fetch. True once per process, for the first fetch from a
+/// follower with `max_bytes` above 1.
 pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
     static HAS_REJECTED: AtomicBool = AtomicBool::new(false);
     planted(Bug::OutOfRangeOnce)
@@ -122,7 +122,8 @@ pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
         && !HAS_REJECTED.swap(true, Ordering::Relaxed)
 }
 
-/// Bug `offset-off-by-one-after-restart`: the offsets in a produce response.
+/// Returns the offsets for a produce response: unchanged, unless the planted bug `offset-off-by-one-after-restart` adds
+/// 1 to the base offset.
 pub fn acked(appended: Appended) -> Appended {
     let off = planted(Bug::OffsetOffByOneAfterRestart) && is_restarted();
     Appended {

@@ -38,8 +38,8 @@ pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), Respon
     }
 }
 
-/// Fails with `NotLeaderOrFollower` on a follower. The errors of [`check_epoch`] come first, as in
-/// Apache Kafka.
+/// Checks that the replica leads in the client's epoch. Fails as [`check_epoch`] does if the epochs differ, and
+/// otherwise with `NotLeaderOrFollower` on a follower. Apache Kafka checks in the same order.
 pub fn check_leader(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
     check_epoch(serving, client_epoch)?;
     match serving {
@@ -78,7 +78,7 @@ fn collision<'a>(image: &'a MetadataImage, name: &str) -> Option<&'a str> {
         .map(String::as_str)
 }
 
-/// Fails with `UnknownTopicOrPartition` if there is no such topic.
+/// Returns the metadata of the topic `name`. Fails with `UnknownTopicOrPartition` if there is no such topic.
 pub fn find_topic<'a>(
     image: &'a MetadataImage,
     name: &str,
@@ -95,7 +95,7 @@ pub fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
-/// Checks the replicas that a client chose for a partition. Fails with `InvalidReplicaAssignment` if
+/// Converts the replica list that a client chose for a partition to node ids. Fails with `InvalidReplicaAssignment` if
 /// the list is empty or has an unknown or duplicate broker.
 pub fn check_replicas(
     spec: &NodeSpec,
@@ -134,7 +134,8 @@ const DELETE: i32 = 1 << 6;
 const CLUSTER_ACTION: i32 = 1 << 9;
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
-/// The allowed operations on the cluster: all, because there is no authorizer (KIP-430).
+/// The bit field of authorized cluster operations (KIP-430): all, because there is no authorizer. `i32::MIN` if the
+/// client has not `requested` them.
 pub fn cluster_operations(requested: bool) -> i32 {
     if requested {
         COMMON | CLUSTER_ACTION | IDEMPOTENT_WRITE
@@ -143,7 +144,8 @@ pub fn cluster_operations(requested: bool) -> i32 {
     }
 }
 
-/// The allowed operations on a topic: all, because there is no authorizer (KIP-430).
+/// The bit field of authorized topic operations (KIP-430): all, because there is no authorizer. `i32::MIN` if the
+/// client has not `requested` them.
 pub fn topic_operations(requested: bool) -> i32 {
     if requested {
         COMMON | READ | WRITE | DELETE

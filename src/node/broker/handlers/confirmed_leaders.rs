@@ -19,7 +19,8 @@ pub struct ConfirmedLeaders<'a> {
 }
 
 impl<'a> ConfirmedLeaders<'a> {
-    /// Confirms the leaders of all partitions at once, so that a request needs one round trip.
+    /// Returns the `requested` partitions for which a majority confirms that this node still leads. Asks for all of
+    /// them at once, so that a request needs one round trip.
     pub async fn confirm(cluster: &'a Cluster, requested: Vec<PartitionName<'a>>) -> Self {
         let mut confirmed = BTreeMap::new();
         for name in requested {

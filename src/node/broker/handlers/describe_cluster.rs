@@ -11,6 +11,7 @@ use super::{HandlerContext, text};
 /// The endpoint type for brokers; the other one is for KRaft controllers (KIP-919).
 const BROKERS: i8 = 1;
 
+/// Handles DescribeCluster: returns the cluster id, the controller and the brokers, as this node knows them.
 pub fn handle(cx: &HandlerContext, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     respond(&ClusterView::of(&cx.cluster), request)
 }

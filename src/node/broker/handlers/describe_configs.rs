@@ -25,8 +25,8 @@ pub const BROKER: i8 = 4;
 /// The first version with types and documentation.
 const TYPES: i16 = 3;
 
-/// Waits until this node has the metadata that was committed before the request, then responds from
-/// local state.
+/// Handles DescribeConfigs: returns the configs of topics and brokers. Catches up with the committed metadata first; if
+/// that fails, the response may be stale.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -13,6 +13,7 @@ use super::{HandlerContext, text};
 /// The topic, the partition, and the size of its log in bytes.
 type ReplicaSize<'a> = (&'a str, i32, i64);
 
+/// Handles DescribeLogDirs: returns this node's data directory, its disk space and the requested replicas' sizes.
 pub async fn handle(
     cx: &HandlerContext,
     request: &DescribeLogDirsRequest,

@@ -10,6 +10,7 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use super::HandlerContext;
 use crate::node::partition;
 
+/// Handles DescribeProducers: returns the active producers of partitions that have a replica on this node.
 pub fn handle(
     cx: &HandlerContext,
     request: &DescribeProducersRequest,

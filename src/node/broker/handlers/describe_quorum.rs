@@ -16,6 +16,7 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The first version with the addresses of the voters.
 const ADDRESSES: i16 = 2;
 
+/// Handles DescribeQuorum: returns the Raft state of the metadata group, as its leader reports it.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -21,6 +21,7 @@ use crate::protocol::topic::valid_name;
 /// `max.request.partition.size.limit`.
 const MAX_PARTITIONS: i32 = 2000;
 
+/// Handles DescribeTopicPartitions: returns one page of topics with their partitions, sorted by name.
 pub async fn handle(
     cx: &HandlerContext,
     request: &DescribeTopicPartitionsRequest,

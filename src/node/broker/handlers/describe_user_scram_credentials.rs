@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
 
 use super::text;
 
+/// Handles DescribeUserScramCredentials. There are no users, so each requested user gets `ResourceNotFound`.
 pub fn handle(
     request: &DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {

@@ -25,6 +25,7 @@ const MAX_AT_ONCE: usize = 16;
 type Requested = (TopicName, i32);
 type Answer = Result<(), ApiError>;
 
+/// Handles ElectLeaders: returns partitions to their preferred leaders. Never holds an unclean election.
 pub async fn handle(cx: &HandlerContext, request: &ElectLeadersRequest) -> ElectLeadersResponse {
     // Another node may have just created a topic. Without a majority, local state is the best
     // available answer.

@@ -21,6 +21,7 @@ pub struct Fixture {
 }
 
 impl Fixture {
+    /// A test cluster of three live nodes without topics, as node 1 sees it.
     pub fn new() -> Self {
         Self {
             spec: spec(Settings::default()),
@@ -67,6 +68,7 @@ impl Fixture {
         id
     }
 
+    /// Sets a config of `topic`. Panics if the topic does not exist.
     pub fn config(&mut self, topic: &str, key: &str, value: &str) {
         let topic = Arc::make_mut(self.image.topics.get_mut(topic).unwrap());
         topic.configs.insert(key.to_owned(), value.to_owned());
@@ -80,6 +82,7 @@ impl Fixture {
         }
     }
 
+    /// The current state as request handlers see it, with node 2 as the controller.
     pub fn view(&self) -> ClusterView<'_> {
         ClusterView::new(
             &self.spec,
@@ -96,7 +99,7 @@ impl Fixture {
     }
 }
 
-/// Node 1 of three.
+/// The spec of node 1 in a test cluster of three nodes.
 pub fn spec(settings: Settings) -> NodeSpec {
     let peer = |id: u64, kafka_port| Peer {
         id: NodeId(id),
@@ -123,7 +126,7 @@ pub fn spec(settings: Settings) -> NodeSpec {
     }
 }
 
-/// Encodes the responses of `answers` at every supported version and decodes them again.
+/// Asserts that the responses that `answers` builds for each supported version of the API encode and decode.
 pub fn encodes_at_all_versions(key: ApiKey, answers: impl Fn(i16) -> Vec<ResponseKind>) {
     let row = supported_api(key as i16).unwrap();
     for version in row.min..=row.max {

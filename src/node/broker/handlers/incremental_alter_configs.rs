@@ -20,6 +20,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
+/// Handles IncrementalAlterConfigs: changes single configs of topics or brokers. Each resource has its own result.
 pub async fn handle(
     cx: &HandlerContext,
     request: &IncrementalAlterConfigsRequest,

@@ -14,8 +14,8 @@ use super::{HandlerContext, text};
 const WITHOUT_CONFIGS: [i8; 3] = [8, CLIENT_METRICS, 32];
 const CLIENT_METRICS: i8 = 16;
 
-/// Waits until this node has the metadata that was committed before the request, then responds from
-/// local state.
+/// Handles ListConfigResources: lists the topics and brokers. Catches up with the committed metadata first; if that
+/// fails, the response may be stale.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -50,10 +50,10 @@ impl OffsetQuery {
     }
 }
 
-/// Responds from the replicas on this node.
+/// Handles ListOffsets: looks up offsets in the partitions that this node leads, as confirmed by a majority.
 ///
-/// The replica id is ignored. In Apache Kafka, replicas may see offsets beyond the high watermark,
-/// but here only clients send this request. (kafka-python consumers send 0 instead of -1.)
+/// The replica id is ignored. In Apache Kafka, replicas may see offsets beyond the high watermark, but here only
+/// clients send this request. (kafka-python consumers send 0 instead of -1.)
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -13,6 +13,7 @@ use super::{HandlerContext, text};
 use crate::model::NodeId;
 use crate::node::metadata::{MetadataImage, PartitionImage, TopicImage};
 
+/// Handles ListPartitionReassignments: lists the replica moves in progress.
 pub async fn handle(
     cx: &HandlerContext,
     request: &ListPartitionReassignmentsRequest,

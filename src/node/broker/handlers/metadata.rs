@@ -36,7 +36,7 @@ const NULL_NAMES: i16 = 12;
 /// The results for topics that had to be created, by name.
 type Created = BTreeMap<String, Result<Arc<TopicImage>, ResponseError>>;
 
-/// Creates missing topics, then responds from local state.
+/// Handles Metadata: auto-creates missing topics if allowed, then returns brokers and topics as this node knows them.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

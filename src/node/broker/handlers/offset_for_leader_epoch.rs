@@ -16,6 +16,7 @@ use super::confirmed_leaders::ConfirmedLeaders;
 /// entry.
 const UNKNOWN: (i32, i64) = (-1, -1);
 
+/// Handles OffsetForLeaderEpoch: returns where the requested epochs end, for the partitions that this node leads.
 pub async fn handle(
     cx: &HandlerContext,
     request: &OffsetForLeaderEpochRequest,

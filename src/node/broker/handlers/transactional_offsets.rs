@@ -39,7 +39,8 @@ pub async fn add(
     AddOffsetsToTxnResponse::default().with_error_code(error.map_or(0, |error| error.code()))
 }
 
-/// Handles TxnOffsetCommit.
+/// Handles TxnOffsetCommit: checks with the transaction coordinator, then stores offsets that take effect when the
+/// transaction commits.
 pub async fn commit(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,

@@ -43,6 +43,7 @@ pub struct LeaderView {
 }
 
 impl<'a> ClusterView<'a> {
+    /// The metadata, brokers and leaders that this node currently advertises to clients.
     pub fn of(cluster: &'a Cluster) -> Self {
         Self::new(
             cluster.spec(),
@@ -52,6 +53,8 @@ impl<'a> ClusterView<'a> {
         )
     }
 
+    /// Builds a view from its parts. `live` lists the nodes that are not known to be down, and `leadership` looks up
+    /// the leader, epoch and ISR of a partition.
     pub fn new(
         spec: &'a NodeSpec,
         image: Arc<MetadataImage>,
@@ -75,7 +78,7 @@ impl<'a> ClusterView<'a> {
             .collect()
     }
 
-    /// Returns `None` for a node that is not in the cluster.
+    /// The broker id, host and Kafka port of `node`; `None` if it is not in the cluster.
     pub fn endpoint(&self, node: NodeId) -> Option<Endpoint> {
         endpoint(self.spec, node)
     }
@@ -91,7 +94,8 @@ impl<'a> ClusterView<'a> {
         self.live.contains(&node)
     }
 
-    /// A leader that is down is reported as `LeaderNotAvailable`.
+    /// The leader, leader epoch and ISR of partition `index`. If the leader is unknown or down, the view has leader -1
+    /// and the error `LeaderNotAvailable`.
     pub fn leader(&self, topic: &TopicImage, index: u32) -> LeaderView {
         let mut leadership = (self.leadership)(topic.group(index));
         // During a move, the leader's metadata may be older or newer than this node's.
@@ -114,7 +118,7 @@ pub fn broker_id(node: NodeId) -> BrokerId {
     BrokerId(node.broker_id())
 }
 
-/// Returns `None` for a node that is not in the cluster.
+/// The broker id, host and Kafka port of `node`; `None` if it is not in the cluster.
 pub fn endpoint(spec: &NodeSpec, node: NodeId) -> Option<Endpoint> {
     let port = spec.kafka_port(node)?;
     Some(Endpoint {
@@ -132,7 +136,7 @@ pub struct LeaderHint {
 }
 
 impl LeaderHint {
-    /// Returns `None` if there is no leader.
+    /// The leader's endpoint and epoch, to redirect a client. `None` if there is no leader or it is not in `spec`.
     pub fn of(spec: &NodeSpec, leadership: &Leadership) -> Option<Self> {
         let leader = leadership.leader?;
         Some(Self {

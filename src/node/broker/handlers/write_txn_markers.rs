@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 type MarkerResult = Result<(), ResponseError>;
 
-/// Writes all markers concurrently.
+/// Handles WriteTxnMarkers: writes all commit and abort markers concurrently. Each partition has its own result.
 pub async fn handle(
     cluster: &Cluster,
     request: &WriteTxnMarkersRequest,

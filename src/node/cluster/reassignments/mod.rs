@@ -149,7 +149,8 @@ fn is_settled(partition: &PartitionImage, members: &Members) -> bool {
     !partition.reassignment.is_active() && members.are(&target_members(partition))
 }
 
-/// Makes the members of the groups that this node leads match metadata, until the node shuts down.
+/// Carries out reassignments: changes the members of the Raft groups that this node leads to match the metadata. Runs
+/// until the node shuts down.
 pub async fn run_reassignments(cluster: Cluster) {
     let moving = Arc::new(Mutex::new(HashSet::new()));
     let (mut images, mut leaders) = (cluster.watch_image(), cluster.watch_leaders());

@@ -96,7 +96,7 @@ fn may_be_elected(group: &RaftGroup) -> bool {
     group.can_campaign() && group.configurations().iter().all(exists)
 }
 
-/// Recovers the replicas of this node until it shuts down.
+/// Recovers this node's replicas that may have lost log entries, using the other voters' reports, until shutdown.
 pub async fn run_recovery(cluster: Cluster) {
     let mut peers = cluster.context.peers.clone();
     let mut groups = cluster.groups.watch();

@@ -21,6 +21,7 @@ pub struct ReplicaReport {
 }
 
 impl ReplicaReport {
+    /// The current term, last log entry, role and recovery state of this node's replica of `group`.
     pub fn of(group: &RaftGroup) -> Self {
         let state = group.log().state();
         let voted = state.vote.map_or(0, |vote| vote.term);
@@ -75,11 +76,11 @@ impl RecoveringReplica {
         terms.max().unwrap_or(0)
     }
 
-    /// Combines the reports of the other voters. Returns `None` if a report is missing, or if too
-    /// few of these voters know where their logs ended and the group is not new.
+    /// The term and log end that this replica must recover to, according to the other voters' reports. `None` if a
+    /// report is missing, or if too few of these voters know where their logs ended and the group is not new.
     ///
-    /// Every report is needed, because a voter that has not reported may be a leader that still
-    /// counts acknowledgements from before this replica lost entries.
+    /// Every report is needed, because a voter that has not reported may be a leader that still counts acknowledgments
+    /// from before this replica lost entries.
     pub fn conclusion(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
         let complete = self.reports.values().filter(|report| report.knows_end());
@@ -162,10 +163,11 @@ impl RecoveringReplica {
         })
     }
 
-    /// The term in which this replica has to make all members voters, if it has to: no member can be
-    /// elected, and none has, or may have had, a longer log. That happens when all logs are empty,
-    /// when a learner has the longest one, or when a damaged one names voters that have left.
-    /// Otherwise, or while a report is missing, returns `None`.
+    /// The new term in which this replica must make all members voters, because no member can be elected. `None` if one
+    /// can, if a report is missing, or if this replica does not certainly have the best log.
+    ///
+    /// No member can be elected when all logs are empty, when a learner has the longest one, or when a damaged one
+    /// names voters that have left.
     pub fn term_to_force_voters(&self) -> Option<u64> {
         let me = self.own.member.node();
         let is_behind = |(node, report): (&NodeId, &ReplicaReport)| {

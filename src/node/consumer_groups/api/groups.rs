@@ -28,6 +28,7 @@ const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
 /// The type of all groups. The newer type (KIP-848) is not supported.
 const CLASSIC: &str = "classic";
 
+/// Handles DescribeGroups: returns each group's state and members. `shard` finds the coordinator of a group id.
 pub async fn describe<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     version: i16,

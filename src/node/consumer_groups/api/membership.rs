@@ -261,6 +261,7 @@ async fn try_heartbeat<L: StateLog>(
         .await?
 }
 
+/// Handles LeaveGroup: removes the named members from their group.
 pub async fn leave<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,

@@ -33,8 +33,8 @@ enum MetadataState {
 }
 
 impl GroupCoordinators {
-    /// Handles TxnOffsetCommit. `verify` asks the transaction coordinator about this partition of
-    /// `__consumer_offsets`.
+    /// Handles TxnOffsetCommit: stores offsets that take effect when the transaction commits. `verify` asks the
+    /// transaction coordinator whether the group's partition of `__consumer_offsets` is part of the transaction.
     pub async fn commit_in_transaction(
         &self,
         version: i16,

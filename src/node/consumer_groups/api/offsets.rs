@@ -83,7 +83,8 @@ pub fn is_all_unknown(checked: &[Result<OffsetChange, ResponseError>]) -> bool {
     checked.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
 }
 
-/// The error code of one partition. A node that cannot act as the coordinator may not know the topic yet.
+/// The error code of one partition in an offset commit, from its validation (`checked`) and the write (`stored`).
+/// `NotCoordinator` and `CoordinatorLoadInProgress` take precedence, because this node may not know the topic yet.
 pub fn commit_code(
     checked: &Result<OffsetChange, ResponseError>,
     stored: Result<(), ResponseError>,

@@ -155,7 +155,7 @@ impl StateMachine for Coordinator {
 }
 
 impl Coordinator {
-    /// A new group waits `initial_delay` for more members.
+    /// A coordinator without groups. The first rebalance of a group waits `initial_delay` for more members.
     pub fn new(initial_delay: Duration) -> Self {
         Self {
             initial_delay,
@@ -163,7 +163,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns a group unless it is being removed.
+    /// The group with this id; `None` if it is unknown or being removed.
     pub fn group(&self, id: &str) -> Option<&ConsumerGroup> {
         self.groups.get(id).filter(|group| !group.is_dead())
     }

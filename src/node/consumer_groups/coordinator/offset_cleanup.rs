@@ -51,10 +51,10 @@ impl Coordinator {
         push_in_pieces(id, records, WriteCompletion::Removal { request }, effects);
     }
 
-    /// Handles OffsetDelete: removes offsets of topics that no member subscribes to.
+    /// Handles OffsetDelete for `(topic, partition)` pairs. Returns one result per pair: an error if a member
+    /// subscribes to the topic. Fails as a whole if the group is unknown or has members that are not consumers.
     ///
-    /// The request gets its response when the removal is stored, or at once if the whole request
-    /// fails. It fails if the group is unknown or has members that are not consumers.
+    /// The request gets its response when the removal is stored, or at once if it fails as a whole.
     pub fn delete_offsets(
         &mut self,
         id: &str,

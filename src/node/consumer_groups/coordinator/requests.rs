@@ -40,7 +40,8 @@ impl Coordinator {
         }
     }
 
-    /// Fails with `UnknownMemberId` for an unknown group, and otherwise as [`ConsumerGroup::heartbeat`] does.
+    /// Handles Heartbeat: renews a member's session in the group `id`. Fails if the group or member is unknown, the
+    /// member is fenced or in the wrong generation, or the group is in its join phase or being removed.
     pub fn heartbeat(
         &mut self,
         id: &str,
@@ -165,6 +166,7 @@ pub struct OffsetCommit {
     pub transaction: Option<OpenTransaction>,
 }
 
+/// The `__consumer_offsets` record that stores `change`; a tombstone if the change deletes the offset.
 pub fn offset_record(group: &str, change: &OffsetChange) -> LogRecord {
     LogRecord {
         key: offset_key(group, &change.topic, change.partition),

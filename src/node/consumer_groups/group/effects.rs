@@ -125,6 +125,7 @@ impl Effects {
             .push((request, GroupResponse::Join(Ok(joined))));
     }
 
+    /// Queues a JoinGroup response with the error `code`.
     pub fn refuse_join(&mut self, request: RequestId, code: ResponseError, member_id: &str) {
         let member_id = member_id.to_owned();
         let refused = JoinRefused { code, member_id };
@@ -137,8 +138,8 @@ impl Effects {
         self.responses.push((request, GroupResponse::Sync(result)));
     }
 
-    /// Responds to OffsetCommit, OffsetDelete or DeleteGroups. `request` is `None` if the
-    /// coordinator itself changed the offsets or removed the group.
+    /// Queues the response to OffsetCommit, OffsetDelete or DeleteGroups. Does nothing if `request` is `None`, which
+    /// means that the coordinator itself made the change.
     pub fn written(&mut self, request: Option<RequestId>, result: Result<(), ResponseError>) {
         if let Some(request) = request {
             self.responses

@@ -268,7 +268,8 @@ impl ConsumerGroup {
         joined
     }
 
-    /// Handles the result of storing a static member's new id.
+    /// Responds to a static member's JoinGroup after the write of its new id: with `joined`, or the error in `result`.
+    /// Does nothing if the member no longer waits, or if the write succeeded but a rebalance has started.
     pub fn static_rejoined(
         &mut self,
         request: RequestId,

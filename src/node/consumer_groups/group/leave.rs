@@ -69,7 +69,8 @@ impl ConsumerGroup {
         current.cloned().ok_or(ResponseError::UnknownMemberId)
     }
 
-    /// Fires every timer that is due. [`ConsumerGroup::deadline`] returns the time of the next one.
+    /// Handles the session, join and sync timeouts that are due, and removes the members that missed them.
+    /// [`ConsumerGroup::deadline`] returns the time of the next one.
     pub fn expire(&mut self, effects: &mut Effects) {
         let pending = self.pending.len();
         self.pending.retain(|_, expires| *expires > effects.now.at);

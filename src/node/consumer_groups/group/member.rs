@@ -45,7 +45,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Restores a member from the log, with a new session.
+    /// Restores a member from the log, with a new session that starts at `at`. `order` is its place in the join order.
     pub fn restore(value: MemberValue, protocol: &str, order: u64, at: Instant) -> Self {
         let session_timeout = millis(value.session_timeout_ms);
         Self {
@@ -81,7 +81,7 @@ impl Member {
         }
     }
 
-    /// Metadata for a strategy; empty if the member does not offer it.
+    /// The member's JoinGroup metadata (its subscription) for an assignment strategy; empty if it does not offer it.
     pub fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols
             .iter()
@@ -90,12 +90,14 @@ impl Member {
             .unwrap_or_default()
     }
 
+    /// Whether the member offers the assignment strategy `protocol`.
     pub fn supports(&self, protocol: &str) -> bool {
         self.protocols
             .iter()
             .any(|offered| offered.name == protocol)
     }
 
+    /// Whether the member is waiting for a JoinGroup response.
     pub fn is_joining(&self) -> bool {
         matches!(self.waiting, PendingRequest::Join(_))
     }

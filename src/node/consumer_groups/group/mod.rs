@@ -109,6 +109,7 @@ pub struct ConsumerGroup {
 }
 
 impl ConsumerGroup {
+    /// An empty group, whose first rebalance waits `initial_delay` for more members.
     pub fn new(id: &str, initial_delay: Duration, now: EventTime) -> Self {
         Self {
             id: id.to_owned(),
@@ -185,7 +186,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// "consumer", "connect" and so on; empty if no member ever joined.
+    /// The members' protocol type, such as "consumer" or "connect"; empty if no member ever joined.
     pub fn protocol_type(&self) -> &str {
         self.protocol_type.as_deref().unwrap_or_default()
     }
@@ -207,6 +208,7 @@ impl ConsumerGroup {
         self.members.values().map(member_bytes).sum()
     }
 
+    /// Whether the group is in Kafka's `Empty` state: it has no members, but may have offsets.
     pub fn is_empty(&self) -> bool {
         self.state == State::Empty
     }

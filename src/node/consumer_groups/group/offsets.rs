@@ -54,8 +54,8 @@ impl GroupOffsets {
         &self.committed
     }
 
-    /// Offsets that neither an in-flight change nor an open transaction may replace. The offset
-    /// cleanup changes only these, because its records could otherwise overwrite a newer commit.
+    /// The committed `(topic, partition, offset)` entries that no in-flight change or open transaction may replace. The
+    /// offset cleanup changes only these, because its records could otherwise overwrite a newer commit.
     pub fn settled(&self) -> impl Iterator<Item = (&str, i32, &OffsetValue)> {
         let all = self.committed.iter().flat_map(|(topic, partitions)| {
             let partitions = partitions.iter();
@@ -75,6 +75,7 @@ impl GroupOffsets {
             .filter_map(move |offsets| Some(&offsets.get(&key)?.value))
     }
 
+    /// Whether this producer id has offsets pending in an open transaction.
     pub fn has_transaction(&self, producer: i64) -> bool {
         self.pending.contains_key(&producer)
     }
@@ -94,7 +95,7 @@ impl GroupOffsets {
         }
     }
 
-    /// Applies or drops the offsets of a transaction.
+    /// Applies the pending offsets of `producer` if its transaction committed, and drops them if it aborted.
     pub fn end_transaction(&mut self, producer: i64, result: TransactionResult) {
         self.was_used = true;
         let mut offsets = self.pending.remove(&producer).unwrap_or_default();
@@ -148,8 +149,8 @@ impl GroupOffsets {
         }
     }
 
-    /// Ends in-flight changes, and applies them if they were `stored`: at once, or at the end of the
-    /// `producer`'s transaction.
+    /// Clears the in-flight marks that [`Self::begin`] set. If `stored` is `Ok`, applies the changes: at once if
+    /// `producer` is `None`, otherwise when that producer's transaction commits.
     pub fn end(
         &mut self,
         changes: Vec<OffsetChange>,

@@ -25,7 +25,7 @@ pub struct SyncRequest {
 }
 
 impl ConsumerGroup {
-    /// Responds with the member's assignment, as soon as it is stored.
+    /// Handles SyncGroup: responds with the member's assignment once it is stored, or at once with an error.
     pub fn sync(&mut self, sync: SyncRequest, effects: &mut Effects) {
         let request = sync.request;
         if let Err(code) = self.try_sync(sync, effects) {
@@ -103,7 +103,8 @@ impl ConsumerGroup {
         self.write(record, done, effects);
     }
 
-    /// Handles the result of storing an assignment. Ignores it if another rebalance has started.
+    /// Ends the sync phase after the write of `assignment`: sends each waiting member its part or, if `result` is an
+    /// error, rebalances again. Does nothing if another rebalance has started.
     pub fn assigned(
         &mut self,
         generation: i32,

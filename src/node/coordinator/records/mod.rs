@@ -29,7 +29,7 @@ pub struct LogRecord {
 }
 
 impl LogRecord {
-    /// Bytes of key and value.
+    /// The combined size of the key and the value, in bytes.
     pub fn len(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }

@@ -21,14 +21,17 @@ impl Writer {
         self.0.push(value.cast_unsigned());
     }
 
+    /// Writes `value` as 2 big-endian bytes.
     pub fn i16(&mut self, value: i16) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
+    /// Writes `value` as 4 big-endian bytes.
     pub fn i32(&mut self, value: i32) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
+    /// Writes `value` as 8 big-endian bytes.
     pub fn i64(&mut self, value: i64) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
@@ -41,7 +44,7 @@ impl Writer {
         self.0.extend_from_slice(value.as_bytes());
     }
 
-    /// Encodes `None` as length -1.
+    /// Writes a string with a 16-bit length, or length -1 for `None`.
     pub fn nullable_string(&mut self, value: Option<&str>) {
         match value {
             Some(value) => self.string(value),
@@ -56,6 +59,7 @@ impl Writer {
         self.0.extend_from_slice(value);
     }
 
+    /// Writes an unsigned varint: 7 bits per byte, lowest bits first.
     pub fn varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.0.push(value as u8 | 0x80);
@@ -64,7 +68,7 @@ impl Writer {
         self.0.push(value as u8);
     }
 
-    /// Writes the length of a compact array. A 0 would mean null.
+    /// Writes the length of a compact array: `count + 1` as a varint, because 0 means null.
     pub fn compact_count(&mut self, count: usize) {
         self.varint(u32::try_from(count).expect("arrays are bounded when they come in") + 1);
     }
@@ -76,7 +80,7 @@ impl Writer {
         self.0.extend_from_slice(value.as_bytes());
     }
 
-    /// Writes the tagged fields of a record, in ascending order of their tags.
+    /// Writes `(tag, value)` pairs as the tagged fields of a record. `fields` must be sorted by tag.
     pub fn tags(&mut self, fields: &[(u32, &[u8])]) {
         self.varint(fields.len() as u32);
         for (tag, value) in fields {
@@ -86,6 +90,7 @@ impl Writer {
         }
     }
 
+    /// Returns the bytes written so far.
     pub fn finish(self) -> bytes::Bytes {
         self.0.into()
     }
@@ -106,22 +111,22 @@ impl<'a> Reader<'a> {
         Ok(taken.try_into().expect("exactly N bytes were taken"))
     }
 
-    /// Fails at the end of the record.
+    /// Reads one signed byte. Fails at the end of the record.
     pub fn i8(&mut self) -> Result<i8, RecordError> {
         self.array().map(i8::from_be_bytes)
     }
 
-    /// Big-endian. Fails if fewer than 2 bytes remain.
+    /// Reads a big-endian `i16`. Fails if fewer than 2 bytes remain.
     pub fn i16(&mut self) -> Result<i16, RecordError> {
         self.array().map(i16::from_be_bytes)
     }
 
-    /// Big-endian. Fails if fewer than 4 bytes remain.
+    /// Reads a big-endian `i32`. Fails if fewer than 4 bytes remain.
     pub fn i32(&mut self) -> Result<i32, RecordError> {
         self.array().map(i32::from_be_bytes)
     }
 
-    /// Big-endian. Fails if fewer than 8 bytes remain.
+    /// Reads a big-endian `i64`. Fails if fewer than 8 bytes remain.
     pub fn i64(&mut self) -> Result<i64, RecordError> {
         self.array().map(i64::from_be_bytes)
     }
@@ -191,14 +196,15 @@ impl<'a> Reader<'a> {
         self.checked_count(count, least)
     }
 
-    /// Like [`Reader::count`], for an array that may be null. Null counts as empty. Fails if the
-    /// record is too short.
+    /// Reads the 32-bit length of a nullable array; 0 for null. Fails if the rest of the record is too short for that
+    /// many elements of `least` bytes each.
     pub fn nullable_count(&mut self, least: usize) -> Result<usize, RecordError> {
         let count = usize::try_from(self.i32()?).unwrap_or(0);
         self.checked_count(count, least)
     }
 
-    /// Like [`Reader::count`], for a compact array. Null counts as empty. Fails if the record is too short.
+    /// Reads the varint length of a compact array; 0 for null. Fails if the rest of the record is too short for that
+    /// many elements of `least` bytes each.
     pub fn compact_count(&mut self, least: usize) -> Result<usize, RecordError> {
         let count = self.varint()?.saturating_sub(1) as usize;
         self.checked_count(count, least)

@@ -28,8 +28,8 @@ struct InFlightAppend<W> {
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
-    /// Runs until the partition's replica is closed or `stop` is cancelled. After that every
-    /// request gets NOT_COORDINATOR.
+    /// Loads the log and acts as the coordinator whenever this node leads the partition. Runs until the replica is
+    /// closed or `stop` is canceled. After that every request gets NOT_COORDINATOR.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let appending = self.log.watch_appending();
         stop.run_until_cancelled(self.follow(appending)).await;

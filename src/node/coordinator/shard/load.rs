@@ -30,7 +30,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// Reads the committed records that were not read before. Fails if the log cannot be read or a
+    /// Replays into `standby` the records that it lacks, up to the high watermark. Fails if the log cannot be read or a
     /// batch cannot be decoded.
     pub async fn read_on(&self, standby: &mut StandbyCoordinator<M>) -> Result<(), ResponseError> {
         while standby.next < self.log.offsets().high_watermark {
@@ -48,8 +48,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         Ok(())
     }
 
-    /// Reads committed records without holding the lock. The caller takes the lock to apply them.
-    /// Fails if the log cannot be read at these offsets.
+    /// Returns the committed batches that cover `offsets`, without applying them or locking the coordinator. Fails if
+    /// the log cannot be read at these offsets.
     pub async fn read_all(&self, offsets: Range<i64>) -> Result<Vec<Chunk>, ResponseError> {
         let mut chunks = Vec::new();
         let mut next = offsets.start;
@@ -80,8 +80,8 @@ pub struct Chunk {
     batches: Vec<Bytes>,
 }
 
-/// Applies markers, and the records of appends that reported an error but were stored. Fails if a
-/// batch cannot be decoded.
+/// Replays the batches that the active coordinator has `missed`: transaction markers, and appends that reported an
+/// error but were stored. Fails if a batch cannot be decoded.
 pub fn catch_up(
     coordinator: &mut impl StateMachine,
     missed: &[Chunk],

@@ -55,23 +55,27 @@ impl Default for MemoryLog {
 }
 
 impl MemoryLog {
+    /// Makes this replica the leader in `epoch`.
     pub fn lead(&self, epoch: i32) {
         self.epoch.send_replace(Some(epoch));
     }
 
+    /// Makes this replica a follower.
     pub fn follow(&self) {
         self.epoch.send_replace(None);
     }
 
-    /// Another replica leads from now on, but this one does not know it yet.
+    /// Simulates an unnoticed leader change: this replica keeps its role, but confirming its leadership fails.
     pub fn replace(&self) {
         self.replaced.store(true, Ordering::Relaxed);
     }
 
+    /// Sets whether waiting and future appends succeed, wait or fail.
     pub fn set(&self, mode: Mode) {
         self.mode.send_replace(mode);
     }
 
+    /// Makes all later reads fail with `KafkaStorageError`.
     pub fn forbid_reads(&self) {
         self.unreadable.store(true, Ordering::Relaxed);
     }
@@ -81,26 +85,29 @@ impl MemoryLog {
         self.still.store(true, Ordering::Relaxed);
     }
 
+    /// The number of appends in progress.
     pub fn appending(&self) -> usize {
         self.appending.load(Ordering::Relaxed)
     }
 
+    /// The number of successful reads so far.
     pub fn reads(&self) -> usize {
         self.reads.load(Ordering::Relaxed)
     }
 
+    /// The number of batches in the log.
     pub fn batches(&self) -> usize {
         self.batches.lock().unwrap().len()
     }
 
-    /// Adds a record as another node would.
+    /// Appends and commits one record, as if replicated from another node.
     pub fn put(&self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let mut batch = BatchBuilder::new();
         batch.push(0, key, value, &[]);
         self.take(&batch.build());
     }
 
-    /// Adds a batch as another node would.
+    /// Appends and commits a batch, as if replicated from another node. Returns its base offset.
     pub fn take(&self, batch: &Bytes) -> i64 {
         let mut batches = self.batches.lock().unwrap();
         let base = batches.last().map_or(0, |last| end(last));

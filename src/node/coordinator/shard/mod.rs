@@ -66,9 +66,8 @@ pub struct CoordinatorShard<M: StateMachine, L> {
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
-    /// `create` makes the state of an empty log. `applied` is notified when the log is loaded and
-    /// after each append. The shard serves no requests until
-    /// [`CoordinatorShard::run`] is polled.
+    /// Creates a coordinator for `log` that serves no requests until [`CoordinatorShard::run`] is polled. `create`
+    /// builds its empty state. `applied` is notified when the log is loaded and after each append.
     pub fn new(
         log: Arc<L>,
         create: impl Fn() -> M + Send + Sync + 'static,
@@ -89,8 +88,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.log.transaction_guard(producer_id)
     }
 
-    /// Runs a request that gets its response at once. Fails if this node is not the coordinator or is
-    /// still loading the log.
+    /// Runs `request` on the coordinator's state and returns its result, without waiting for log writes. Fails if this
+    /// node is not the coordinator or is still loading the log.
     pub async fn execute<R>(
         &self,
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
@@ -111,8 +110,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.with_active(|active| active.apply(request))
     }
 
-    /// Runs a request whose response may take up to `wait`. Returns `None` after that time. Fails if
-    /// this node is not the coordinator or is still loading the log.
+    /// Runs `request` on the coordinator's state and waits for its response; `None` if that takes longer than `wait`.
+    /// Fails if this node is not the coordinator, is still loading the log, or has too many queued writes.
     pub async fn submit(
         &self,
         wait: Duration,
@@ -128,7 +127,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// Runs maintenance work. Returns `None` without running it if this node is not the active coordinator.
+    /// Runs `work` on the coordinator's state and returns its result. Returns `None` without running it if this node is
+    /// not the active coordinator.
     pub fn run_maintenance<R>(
         &self,
         work: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R,

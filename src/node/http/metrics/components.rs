@@ -7,6 +7,7 @@ use crate::node::broker::{BrokerStats, Counter};
 use crate::node::storage::{SYNC_BOUNDS_US, StorageStats};
 use crate::protocol::api::SUPPORTED_APIS;
 
+/// Adds the metrics of Kafka connections, traffic and requests.
 pub fn add_broker(families: &mut MetricFamilies, stats: &BrokerStats) {
     let connections = stats.connections.get() as f64;
     families.add("chronik_connections", "Kafka connections now.", connections);
@@ -57,6 +58,7 @@ pub fn add_broker(families: &mut MetricFamilies, stats: &BrokerStats) {
     add_requests(families, stats);
 }
 
+/// Adds the request count and the latency histogram of each Kafka API.
 pub fn add_requests(families: &mut MetricFamilies, stats: &BrokerStats) {
     let apis = || {
         let names = SUPPORTED_APIS
@@ -79,6 +81,7 @@ pub fn add_requests(families: &mut MetricFamilies, stats: &BrokerStats) {
     families.add_histograms("chronik_request_seconds", help, latencies);
 }
 
+/// Adds the metrics of the write-ahead log and of checkpoints.
 pub fn add_storage(families: &mut MetricFamilies, stats: &StorageStats) {
     for (name, help, value) in [
         (
@@ -112,6 +115,7 @@ pub fn add_storage(families: &mut MetricFamilies, stats: &StorageStats) {
     add_syncs(families, stats);
 }
 
+/// Adds the histogram of the write-ahead log's sync times.
 pub fn add_syncs(families: &mut MetricFamilies, stats: &StorageStats) {
     let bounds = SYNC_BOUNDS_US.map(|bound| bound as f64 / 1e6);
     let seconds = stats.sync_us as f64 / 1e6;
@@ -133,6 +137,7 @@ pub struct SearchLag {
     pub records: u64,
 }
 
+/// Adds a gauge per partition: the number of committed records that are not searchable yet.
 pub fn add_search(families: &mut MetricFamilies, lags: Vec<SearchLag>) {
     let help = "Committed records that searches on this node do not find yet.";
     let lags = lags.into_iter().map(|lag| {

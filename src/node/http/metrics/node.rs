@@ -11,6 +11,7 @@ pub const ROLES: [(ReplicaRole, &str); 3] = [
     (ReplicaRole::Repairing, "repairing"),
 ];
 
+/// Adds the node-wide metrics: build, readiness, metadata group, peers and elections.
 pub fn add(families: &mut MetricFamilies, sources: &StatusSources, status: &NodeStatus) {
     add_build(families);
     add_metadata_role(families, sources, status);

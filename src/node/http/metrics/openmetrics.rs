@@ -16,6 +16,7 @@ use prometheus::proto::{LabelPair, Metric, MetricFamily, MetricType};
 /// The base units that our metric names end with.
 const UNITS: [&str; 2] = ["seconds", "bytes"];
 
+/// Renders the metrics in the OpenMetrics text format, including the final `# EOF`.
 pub fn encode(families: &[MetricFamily]) -> String {
     let mut text = String::new();
     for family in families {

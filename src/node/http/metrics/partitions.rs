@@ -37,6 +37,7 @@ const GAUGES: [PartitionGauge; 5] = [
     ),
 ];
 
+/// Adds the gauges of each partition replica on this node, including its role and its lag.
 pub fn add(families: &mut MetricFamilies, cluster: &Cluster, partitions: &[PartitionStatus]) {
     for (name, help, value) in GAUGES {
         let samples = partitions.iter();

@@ -9,6 +9,7 @@ use nix::sys::time::TimeValLike;
 use super::families::MetricFamilies;
 use crate::platform::{ProcessInfo, open_files};
 
+/// Adds the `process_*` metrics, such as CPU time. Omits those that cannot be read.
 pub fn add(families: &mut MetricFamilies) {
     if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
         let spent = usage.user_time() + usage.system_time();

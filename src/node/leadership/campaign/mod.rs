@@ -146,8 +146,8 @@ impl Campaign {
         }
     }
 
-    /// Starts the pauses between elections anew if a voter has returned. Earlier elections may have
-    /// lacked its vote, and a voter with a shorter log waits for this node's campaign.
+    /// Resets the backoff between elections if a voter is reachable again. Earlier elections may have lacked its vote,
+    /// and a voter with a shorter log waits for this node's campaign.
     pub fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
         let reached = view.reached();
         if self.elections > 0 && !reached.is_subset(&self.reached) {

@@ -211,6 +211,7 @@ impl Detector {
         }
     }
 
+    /// A snapshot of each peer's state, such as whether it is up.
     pub fn table(&self) -> PeerTable {
         let peers = self.peers.iter().map(|(id, peer)| (*id, peer.state(*id)));
         PeerTable {
@@ -243,7 +244,7 @@ impl Detector {
         self.peers.get(&peer)?.last_ping_at
     }
 
-    /// Processes one event. An event of a node that is not a peer changes nothing.
+    /// Applies an event of peer `id`, and returns whether to publish, ping or redial. Ignores unknown peers.
     pub fn on(&mut self, id: NodeId, now: Instant, event: PeerEvent) -> PeerEventEffects {
         let own_lateness = self.worst_lateness();
         let Some(peer) = self.peers.get_mut(&id) else {

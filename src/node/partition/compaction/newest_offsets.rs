@@ -25,12 +25,13 @@ impl NewestOffsets {
         }
     }
 
+    /// Whether the number of keys has reached [`MAX_KEYS`].
     pub fn is_full(&self) -> bool {
         self.offsets.len() >= MAX_KEYS
     }
 
-    /// Whether no later record in the range has this record's key. A record without a key has no
-    /// place in a compacted log.
+    /// Whether no later offset was stored for this record's key. False for a record without a key, which has no place
+    /// in a compacted log.
     pub fn is_newest(&self, record: KeyedRecord<'_>) -> bool {
         let Some(key) = record.key else {
             return false;

@@ -21,7 +21,7 @@ use crate::protocol::records::{self, BatchHeader, Batches, KeyedRecord};
 /// How many bytes of batches are read at once.
 const READ_BYTES: usize = 1 << 20;
 
-/// Whether the log is not compacted as far as its plan says.
+/// Whether a compaction pass is needed: the log is not yet compacted up to the offsets in its plan.
 pub fn is_due(log: &GroupLog) -> bool {
     let plan = log.compaction_plan();
     let (upto, tombstones_upto) = progress(log);

@@ -27,7 +27,7 @@ pub struct CompactionJob {
 pub struct JobState(OnceLock<io::Result<()>>);
 
 impl JobState {
-    /// `None` until the compaction pass has finished.
+    /// The outcome of the compaction pass, with the I/O error if it failed. `None` until it has finished.
     pub fn result(&self) -> Option<&io::Result<()>> {
         self.0.get()
     }
@@ -55,6 +55,7 @@ impl Drop for CompactionJob {
 }
 
 impl CompactionThread {
+    /// Starts the thread that runs compaction passes. If it cannot start, logs an error, and nothing is compacted.
     pub fn start() -> Self {
         let (jobs, receiver) = sync_channel(QUEUE);
         let started = std::thread::Builder::new()
@@ -66,7 +67,7 @@ impl CompactionThread {
         Self(jobs)
     }
 
-    /// Queues a pass. `None` if the queue is full.
+    /// Queues a compaction pass and returns a handle to its result. `None` if the queue is full or the thread is gone.
     pub fn start_job(&self, job: CompactionJob) -> Option<Arc<JobState>> {
         let state = Arc::clone(&job.state);
         self.0.try_send(job).ok().map(|()| state)

@@ -42,8 +42,8 @@ pub struct BatchKey {
 }
 
 impl BatchKey {
-    /// Returns `None` if the producer is not idempotent, and for batches of coordinators, which have no
-    /// sequence numbers.
+    /// The producer id, epoch and sequence range of a batch. `None` if the producer is not idempotent, and for batches
+    /// of coordinators, which have no sequence numbers.
     pub fn of(header: &BatchHeader) -> Option<Self> {
         (header.is_idempotent() && header.base_sequence >= 0).then(|| Self {
             producer: header.producer_id,
@@ -59,7 +59,7 @@ fn add(sequence: i32, delta: i32) -> i32 {
     (i64::from(sequence) + i64::from(delta)).rem_euclid(i64::from(i32::MAX) + 1) as i32
 }
 
-/// Whether sequence number `first` comes before `second`.
+/// Whether sequence number `first` comes before `second`, allowing for wraparound.
 pub fn is_before(first: i32, second: i32) -> bool {
     (1..i32::MAX / 2).contains(&add(second, -first))
 }
@@ -193,7 +193,7 @@ impl ProducerTable {
         })
     }
 
-    /// Whether the leader has to write a clock entry.
+    /// Whether the leader has to write its time to the log (a clock entry), so that idle producers expire.
     pub fn needs_time(&self, now_ms: i64) -> bool {
         let would_change = |producer: &ProducerEntry| {
             producer.idle_since == NO_TIME || producer.is_expired(now_ms)
@@ -202,7 +202,7 @@ impl ProducerTable {
             && self.by_id.values().any(would_change)
     }
 
-    /// Applies a clock entry.
+    /// Applies the leader's time from a clock entry: starts the idle time of producers, and removes expired ones.
     pub fn set_time(&mut self, now_ms: i64) {
         self.time = now_ms;
         for producer in self.by_id.values_mut() {
@@ -233,7 +233,7 @@ impl ProducerTable {
         }
     }
 
-    /// Adds a batch that a group coordinator wrote for the producer.
+    /// Marks the producer as active after a batch without sequence numbers, which a group coordinator wrote for it.
     pub fn note_without_sequence(&mut self, header: &BatchHeader) {
         self.active(header.producer_id, header.producer_epoch);
     }
@@ -258,6 +258,7 @@ impl ProducerTable {
         producer
     }
 
+    /// The state of each known producer, ordered by id, for DescribeProducers.
     pub fn states(&self) -> impl Iterator<Item = ProducerState> {
         self.by_id.iter().map(|(id, producer)| ProducerState {
             producer_id: *id,

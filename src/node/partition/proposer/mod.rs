@@ -168,7 +168,7 @@ impl Proposer {
         self.draining
     }
 
-    /// Handles an event. `permission` is `None` while this replica may not append.
+    /// Proposes arrived batches or completes a finished entry. `permission` is `None` while appends are not allowed.
     pub async fn work(&mut self, work: ProposerEvent, permission: Option<AppendPermission>) {
         self.note_term(permission.map(|permission| permission.term));
         match work {

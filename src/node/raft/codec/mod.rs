@@ -47,7 +47,8 @@ fn encode_with_data(to: MemberId, message: &impl Serialize, data: &[&Bytes]) -> 
     out.freeze()
 }
 
-/// Decodes a message without data. Fails if the message is malformed, truncated or followed by extra bytes.
+/// Decodes a message that carries no entry or snapshot data. Fails if it is malformed, truncated or followed by extra
+/// bytes.
 pub fn decode<T: DeserializeOwned>(mut bytes: Bytes) -> io::Result<T> {
     let message = take_message(&mut bytes)?;
     check_end(&bytes)?;
@@ -81,10 +82,12 @@ pub fn take_bytes(from: &mut Bytes) -> io::Result<Bytes> {
     Ok(from.split_to(length))
 }
 
+/// An `InvalidData` error with the message `what`.
 pub fn malformed(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
+/// Encodes an AppendEntries request for the member `to`. The data of the entries follows the message.
 pub fn encode_append(to: MemberId, request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
     let entries = request.entries.iter();
     let data = entries.filter_map(|entry| match &entry.payload {
@@ -94,7 +97,7 @@ pub fn encode_append(to: MemberId, request: &AppendEntriesRequest<TypeConfig>) -
     encode_with_data(to, request, &data.collect::<Vec<_>>())
 }
 
-/// Fails if the message is malformed, truncated or followed by extra bytes.
+/// Decodes an AppendEntries request. Fails if it is malformed, truncated or followed by extra bytes.
 pub fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest<TypeConfig>> {
     let mut request: AppendEntriesRequest<TypeConfig> = take_message(&mut bytes)?;
     for entry in &mut request.entries {
@@ -106,12 +109,13 @@ pub fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest<TypeCo
     Ok(request)
 }
 
-/// `vote` is the vote of the leader that sends the snapshot.
+/// Encodes a snapshot and its `data` for the member `to`. `vote` is the vote of the leader that sends it.
 pub fn encode_snapshot(to: MemberId, vote: &Vote, meta: &SnapshotMeta, data: &Bytes) -> Bytes {
     encode_with_data(to, &(vote, meta), &[data])
 }
 
-/// Fails if the message is malformed, truncated or followed by extra bytes.
+/// Decodes a snapshot request into the leader's vote, the snapshot's metadata and its data. Fails if the message is
+/// malformed, truncated or followed by extra bytes.
 pub fn decode_snapshot(mut bytes: Bytes) -> io::Result<(Vote, SnapshotMeta, Bytes)> {
     let (vote, meta) = take_message(&mut bytes)?;
     let data = take_bytes(&mut bytes)?;

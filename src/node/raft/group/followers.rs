@@ -40,7 +40,8 @@ impl RaftGroup {
         self.on_peer_reconnect(peer).await;
     }
 
-    /// Transfers leadership to a follower, which must be connected and have caught up.
+    /// Starts a leadership transfer to a follower, which must be connected and have caught up. Does not wait for the
+    /// outcome. Does nothing if `to` is not a voter.
     pub async fn transfer(&self, to: NodeId) {
         if let Some(voter) = self.voter_on(to) {
             drop(self.raft.trigger().transfer_leader(voter.0).await);

@@ -37,7 +37,7 @@ pub struct ReplicaNodes {
 }
 
 impl ReplicaNodes {
-    /// For a group whose replicas never move.
+    /// Makes each of `replicas` a member, for a group that is never reassigned.
     pub fn fixed(replicas: Vec<NodeId>) -> Self {
         Self {
             members: replicas
@@ -50,6 +50,7 @@ impl ReplicaNodes {
         }
     }
 
+    /// The node of each member of the Raft group.
     pub fn all(&self) -> impl Iterator<Item = NodeId> {
         self.members.iter().map(|member| member.node())
     }
@@ -82,7 +83,7 @@ impl Members {
         self.voters.contains(&member) || self.learners.contains(&member)
     }
 
-    /// Whether these are the voters of a single configuration, and there is no learner.
+    /// Whether the members are exactly `voters`, with no learner and no joint configuration.
     pub fn are(&self, voters: &BTreeSet<MemberId>) -> bool {
         self.voters == *voters && self.learners.is_empty() && !self.is_joint
     }
@@ -151,7 +152,8 @@ impl RaftGroup {
         voters.find(|voter| voter.node() == node)
     }
 
-    /// The members, if their entry is committed and a majority confirms that this node leads in `term`.
+    /// The committed members. `None` if a membership change is uncommitted, no majority confirms that this node leads
+    /// in `term`, or the group is shutting down.
     pub async fn committed_members(&self, term: u64) -> Option<Members> {
         let guard = self.begin_call().await?;
         self.read_index_for(&guard).await.ok()?;
@@ -167,8 +169,8 @@ impl RaftGroup {
         members.await.ok()?
     }
 
-    /// Whether these nodes reach the current commit index within the timeout of a request. The commit
-    /// index at the end of the wait would be out of reach for a slow link under load.
+    /// Waits until `nodes` reach the commit index as of this call; false after [`RPC_TIMEOUT`] or a shutdown. The
+    /// commit index at the end of the wait would be out of reach for a slow link under load.
     pub async fn wait_until_caught_up(&self, nodes: &[NodeId]) -> bool {
         let (goal, mut progress) = (self.committed(), self.watch_progress());
         let have_all = || {
@@ -215,9 +217,9 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Appends an entry that makes all members in metadata voters, as a leader of `term` would, and campaigns.
-    /// Only for a group in which no member can be elected, and with a term above that of every member. Fails if
-    /// the log no longer ends at `last`.
+    /// Appends an entry that makes all members in metadata voters, as a leader of `term` would, and campaigns. Only for
+    /// a group in which no member can be elected, and with a term above that of every member. Fails if the log no
+    /// longer ends at `last`, the replica is shutting down, or openraft refuses the entry.
     pub async fn force_voters(&self, term: u64, last: Option<LogPosition>) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;

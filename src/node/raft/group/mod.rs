@@ -134,7 +134,8 @@ impl Default for GroupEvents {
 }
 
 impl RaftGroup {
-    /// Fails if the newest snapshot cannot be restored or openraft does not start.
+    /// Starts this node's replica of a Raft group on `log`. Fails if the newest snapshot cannot be restored or openraft
+    /// does not start.
     pub async fn start(
         id: GroupId,
         members: GroupMembership,
@@ -276,7 +277,7 @@ impl RaftGroup {
         })
     }
 
-    /// Proposes an entry whose result does not matter: if leadership is lost, the next leader proposes its own.
+    /// Proposes an entry in the background and ignores the result: a later leader proposes its own.
     pub fn propose_in_task(self: &Arc<Self>, data: Bytes, term: u64) {
         let group = Arc::clone(self);
         self.spawn(async move {
@@ -339,6 +340,7 @@ impl RaftGroup {
             .collect()
     }
 
+    /// Returns a handle that waits for changes in replication progress after this call.
     pub fn watch_progress(&self) -> ReplicationProgress {
         let mut metrics = self.raft.data_metrics();
         // Marks the current value as seen, so that only later changes wake the receiver.
@@ -391,6 +393,7 @@ impl RaftGroup {
         }
     }
 
+    /// Runs `task` in the background, as one of the node's tracked tasks.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(task);
     }
@@ -404,6 +407,7 @@ impl RaftGroup {
         }
     }
 
+    /// The id of this node.
     pub fn me(&self) -> NodeId {
         self.me.node()
     }

@@ -55,6 +55,7 @@ impl RecoveryState {
 }
 
 impl RaftGroup {
+    /// Whether this replica's log is complete, possibly lost, damaged, or catching up after a loss.
     pub fn recovery(&self) -> RecoveryState {
         let state = self.log.state();
         let may_be_lost = || {

@@ -132,7 +132,7 @@ impl AggregationRequest {
         self.add(all, split.harvest().map_err(|error| failed(&error))?)
     }
 
-    /// Fails if tantivy cannot run the aggregations on the columns of this segment.
+    /// Creates the collector that runs the aggregations on `segment`. Fails if tantivy cannot run them on its columns.
     pub fn collector(
         &self,
         segment: &SegmentReader,

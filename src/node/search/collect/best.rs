@@ -54,8 +54,8 @@ impl TopHits {
         self.keep(doc);
     }
 
-    /// Adds a document that is sorted by its score only. Once enough documents are kept, returns
-    /// the score that later documents must exceed.
+    /// Adds a document that is sorted by its score only. Returns the score that later documents must exceed, or `None`
+    /// until enough documents are kept.
     pub fn offer_scored(&mut self, doc: DocId, score: Score) -> Option<Score> {
         self.offered.clear();
         self.offered.push(Some(SortKeyReader::score(score)));

@@ -34,8 +34,7 @@ const STEP: usize = size_of::<IntermediateHistogramBucketEntry>();
 /// Maximum bytes of the sketch (approximate counter) of a `cardinality` aggregation.
 const SKETCH: usize = 2 << 10;
 
-/// Copies a request and raises the maximum length of its lists of terms to what fits into `room`
-/// bytes.
+/// Returns a copy of the aggregations `asked`, with each `terms` bucket limit raised to what fits into `room` bytes.
 pub fn widened(asked: &Value, room: usize) -> Value {
     let Value::Object(named) = asked else {
         return asked.clone();

@@ -47,7 +47,7 @@ impl QueryFastPath {
         }
     }
 
-    /// Number of hits, if it is known without visiting them. Fails if the index cannot be read.
+    /// The number of hits in `segment`; `None` if they must be visited to be counted. Fails if the index is unreadable.
     pub fn count(
         self,
         weight: &dyn Weight,

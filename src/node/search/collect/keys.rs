@@ -52,6 +52,7 @@ impl SortKeyReader {
         })
     }
 
+    /// Whether one of the sort keys is the relevance score.
     pub fn need_scores(&self) -> bool {
         let mut keys = self.keys.iter();
         keys.any(|(source, _)| matches!(source, SortKeySource::Score))
@@ -62,12 +63,12 @@ impl SortKeyReader {
         (ValueClass::Number, f64::from(score).to_u64())
     }
 
-    /// Reverses [`Self::score`].
+    /// Decodes the score from a sort value that [`Self::score`] has encoded.
     pub fn scored((_, number): (ValueClass, u64)) -> Score {
         f64::from_u64(number) as Score
     }
 
-    /// Reads the sort values of the scorer's current document.
+    /// Replaces the contents of `into` with the sort values of `doc`, the scorer's current document.
     pub fn read(&self, doc: DocId, scorer: &mut dyn Scorer, into: &mut Vec<SortValue>) {
         into.clear();
         into.extend(self.keys.iter().map(|(source, order)| match source {
@@ -84,7 +85,7 @@ impl SortKeyReader {
         }));
     }
 
-    /// Documents without a value come last.
+    /// Orders two documents by their sort values; `Less` if `a` ranks first. Documents without a value come last.
     pub fn compare(&self, a: &[SortValue], b: &[SortValue]) -> Ordering {
         let pairs = a.iter().zip(b).zip(&self.keys);
         let mut orderings =

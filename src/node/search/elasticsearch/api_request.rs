@@ -90,8 +90,7 @@ impl ApiRequest {
         check_type(headers)
     }
 
-    /// The topic names in the path, if it has any: several are separated by commas and may have
-    /// wildcards.
+    /// The topic names in the path, separated by commas and possibly with wildcards. `None` if the route has none.
     pub fn topics(&self) -> Option<&str> {
         self.in_path("topic")
     }
@@ -102,7 +101,7 @@ impl ApiRequest {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// The query string: what follows the `?`.
+    /// The query string: what follows the `?`. Empty if there is none.
     pub fn line(&self) -> &str {
         self.uri.query().unwrap_or_default()
     }
@@ -122,6 +121,7 @@ impl ApiRequest {
         self.reply_with_status(error.status, &error.body())
     }
 
+    /// A JSON response with `status`, or status 500 if `value` cannot be serialized.
     pub fn reply_with_status(&self, status: StatusCode, value: &impl Serialize) -> Response {
         match self.style().write(value) {
             Ok(text) => (status, self.reply_with_text(text)).into_response(),
@@ -129,7 +129,7 @@ impl ApiRequest {
         }
     }
 
-    /// Sends a response that is JSON text already.
+    /// A response with status 200 whose body is `text`, which must already be JSON.
     pub fn reply_with_text(&self, text: String) -> Response {
         ([(header::CONTENT_TYPE, self.media.clone())], text).into_response()
     }
@@ -153,7 +153,7 @@ pub enum JsonFormat {
 }
 
 impl JsonFormat {
-    /// Fails if `value` cannot be serialized as JSON.
+    /// Returns `value` as compact or pretty JSON text. Fails if it cannot be serialized.
     pub fn write<T: Serialize>(self, value: &T) -> serde_json::Result<String> {
         match self {
             Self::Compact => serde_json::to_string(value),

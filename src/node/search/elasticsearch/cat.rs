@@ -24,8 +24,8 @@ const HIDDEN: &str = "splits, partitions.answered";
 /// Values by column. They are strings, as in Elasticsearch's response.
 type Row = BTreeMap<&'static str, String>;
 
-/// `GET /_cat/indices/{topics}`. Fails on an invalid parameter or column, or a topic that is unknown or not
-/// searchable.
+/// `GET /_cat/indices/{topics}`: lists the topics as a text table or as JSON. Fails on an invalid parameter or column,
+/// or a topic that is unknown or not searchable.
 pub async fn indices(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "v, h, s, local, master_timeout, health";
     let params = Params::read(request.line(), &[known, TOPICS])?;

@@ -24,12 +24,12 @@ impl ErrorResponse {
         }
     }
 
-    /// The body or a parameter is invalid.
+    /// A 400 `parsing_exception`: the body or a parameter is invalid.
     pub fn parsing(reason: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "parsing_exception", reason)
     }
 
-    /// The request is not supported, or an argument is invalid.
+    /// A 400 `illegal_argument_exception`: the request is not supported, or an argument is invalid.
     pub fn argument(reason: impl Into<String>) -> Self {
         Self::new(
             StatusCode::BAD_REQUEST,
@@ -38,6 +38,7 @@ impl ErrorResponse {
         )
     }
 
+    /// A 404 `index_not_found_exception`: the topic does not exist.
     pub fn no_topic(topic: &str) -> Self {
         let reason = format!("no such index [{topic}]");
         Self {
@@ -46,6 +47,7 @@ impl ErrorResponse {
         }
     }
 
+    /// A 400 error for a topic without search, which says how to enable it.
     pub fn not_searchable(topic: &str) -> Self {
         let reason = format!(
             "topic [{topic}] is not searchable: create it with --config searchable.enabled=true, \
@@ -57,7 +59,7 @@ impl ErrorResponse {
         }
     }
 
-    /// The limit of concurrent searches was reached, and none finished in time.
+    /// A 429 error: the limit of concurrent searches was reached, and none finished in time.
     pub fn busy() -> Self {
         Self::new(
             StatusCode::TOO_MANY_REQUESTS,
@@ -66,6 +68,7 @@ impl ErrorResponse {
         )
     }
 
+    /// A 413 error: the request body is larger than `limit` bytes.
     pub fn too_large(limit: usize) -> Self {
         let reason = format!("the body is larger than {limit} bytes");
         Self::new(
@@ -80,6 +83,7 @@ impl ErrorResponse {
         &self.reason
     }
 
+    /// The JSON body of the response, in Elasticsearch's error format.
     pub fn body(&self) -> Value {
         let mut cause = json!({ "type": self.kind, "reason": self.reason });
         if let Some(topic) = &self.topic {

@@ -75,11 +75,13 @@ impl Count {
     }
 }
 
+/// The Elasticsearch health (green, yellow or red) of one topic's partitions.
 pub fn of_topic(cluster: &Cluster, topic: &Arc<TopicImage>) -> Health {
     Count::of(cluster, std::iter::once(topic)).health()
 }
 
-/// `GET /_cluster/health`, with `wait_for_status` and `timeout`. Fails on an unknown or invalid parameter.
+/// `GET /_cluster/health`: waits for `wait_for_status`, then reports the health; with status 408 after `timeout`. Fails
+/// on an unknown or invalid parameter, or a topic that is unknown or not searchable.
 pub async fn health(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "wait_for_status, timeout, level, local";
     let params = Params::read(request.line(), &[known, TOPICS])?;

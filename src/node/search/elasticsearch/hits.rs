@@ -20,11 +20,12 @@ pub struct Failures {
 }
 
 impl Failures {
+    /// Records failures, each with the index of its partition in the search's shard list. Replaces earlier ones.
     pub fn extend(&mut self, failures: impl IntoIterator<Item = (usize, ShardFailure)>) {
         self.by_shard.extend(failures);
     }
 
-    /// Returns an error that the request itself caused, such as an invalid query. The search then
+    /// Fails if a partition reported an error that the request itself caused, such as an invalid query. The search then
     /// fails even if other partitions answered.
     pub fn check_query(&self) -> Result<(), SearchError> {
         let mut failures = self.by_shard.values();
@@ -61,6 +62,7 @@ impl Failures {
         Err(ErrorResponse::new(status, kind, reason))
     }
 
+    /// Whether any partition reported that its search timed out.
     pub fn timed_out(&self) -> bool {
         let mut failures = self.by_shard.values();
         failures.any(|failure| matches!(failure, ShardFailure::Refused(_, SearchError::TimedOut)))
@@ -159,7 +161,7 @@ fn total(found: &[(usize, PartitionHits)], request: &SearchRequest) -> Option<Va
     })
 }
 
-/// A record with the requested part of its value.
+/// Builds the hit for one record: its metadata, such as `_id`, and the requested part of its value as `_source`.
 pub fn body(shard: &Shard, document: Document, request: &SearchRequest) -> HitBody {
     let mut metadata = json!({
         "_index": shard.topic.name,
@@ -199,7 +201,7 @@ fn headers(headers: &[(String, Option<String>)]) -> Value {
     Value::Object(by_name)
 }
 
-/// Partitions return the values of records only if the request wants `_source`.
+/// Whether partitions should return the values of records: only if the request wants some of `_source`.
 pub fn wanted_source(request: &SearchRequest) -> SourceInclusion {
     match request.source {
         SourceFilter::Nothing => SourceInclusion::Excluded,

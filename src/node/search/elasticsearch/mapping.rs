@@ -14,7 +14,8 @@ use crate::node::metadata::TopicImage;
 use crate::node::search::results::add_field_types;
 use crate::node::search::{FieldType, FieldTypes};
 
-/// `GET /{topics}/_mapping`. Fails on an invalid parameter, or a topic that is unknown or not searchable.
+/// `GET /{topics}/_mapping`: returns the field types of each topic. Fails on an invalid parameter, or a topic that is
+/// unknown or not searchable.
 pub async fn mapping(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = Params::read(request.line(), &[TOPICS])?;
     let topics = resolve(api, request.topics(), MissingTopicsPolicy::of(&params)?)?;
@@ -26,7 +27,8 @@ pub async fn mapping(api: &SearchApi, request: &ApiRequest) -> Reply {
     Ok(request.reply(&mappings))
 }
 
-/// `GET|HEAD /{topic}`. Fails on an invalid parameter, or a topic that is unknown or not searchable.
+/// `GET|HEAD /{topic}`: describes the topic as an Elasticsearch index, with mappings and settings. Fails on an invalid
+/// parameter, or a topic that is unknown or not searchable.
 pub async fn topic(api: &SearchApi, request: &ApiRequest) -> Reply {
     Params::read(request.line(), &[TOPICS])?;
     let name = request.topics().unwrap_or_default();

@@ -58,6 +58,7 @@ impl SearchApi {
     }
 }
 
+/// Serves the Elasticsearch-compatible API on `listener`. Does not return.
 pub async fn serve(listener: TcpListener, api: SearchApi) {
     http::serve_router(listener, router(api)).await;
 }

@@ -25,8 +25,8 @@ const OPTIONS: &str = "ignore_unavailable, allow_no_indices, expand_wildcards, p
                        request_cache, search_type, ccs_minimize_roundtrips, \
                        allow_partial_search_results";
 
-/// `GET|POST /{topics}/_msearch`. Fails on an invalid parameter or a malformed body. The error of a single
-/// search becomes part of the response.
+/// `GET|POST /{topics}/_msearch`: runs several searches and returns their responses in order. Fails on an invalid
+/// parameter or a malformed body. The error of a single search becomes part of the response.
 pub async fn msearch(api: &SearchApi, request: &ApiRequest) -> Reply {
     const KNOWN: &str = "max_concurrent_searches, max_concurrent_shard_requests, \
                          ccs_minimize_roundtrips, search_type, rest_total_hits_as_int";

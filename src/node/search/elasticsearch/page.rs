@@ -49,7 +49,7 @@ pub async fn page() -> Response {
     (headers, Html(html)).into_response()
 }
 
-/// The state of the cluster as this node sees it.
+/// Responds with the nodes, topics and partitions as this node sees them, as JSON for the web UI. Never fails.
 pub async fn cluster(api: &SearchApi, request: &ApiRequest) -> Reply {
     let cluster = &api.search.cluster;
     let node = api.node.status();

@@ -29,7 +29,8 @@ const FETCH_TIME: Duration = Duration::from_secs(2);
 /// Maximum time that a finished search waits for a thread that writes the response as JSON.
 const WRITE_TIME: Duration = Duration::from_secs(10);
 
-/// `GET|POST /{topics}/_search`. Fails if the request is invalid, or as [`run`] does.
+/// Handles `GET|POST /{topics}/_search`. Fails on an invalid request or topic, if the node is too busy, or if too few
+/// partitions answer.
 pub async fn search(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = search_params(request.line())?;
     let search = search_request(&request.json()?, &params, now_ms())?;
@@ -212,7 +213,8 @@ fn lag(found: &ShardHits) -> Value {
     })
 }
 
-/// `GET|POST /{topics}/_count`. Fails on an invalid request or topic, or if no partition answers.
+/// Handles `GET|POST /{topics}/_count`: replies with the number of matching records. Fails on an invalid request or
+/// topic, or if no partition answers.
 pub async fn count(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = count_params(request.line())?;
     let query = count_request(&request.json()?, &params, now_ms())?;

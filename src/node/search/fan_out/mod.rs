@@ -99,7 +99,8 @@ impl Search {
         })
     }
 
-    /// The types of the fields in each shard. A shard fails as in [`Self::find_in_shards`].
+    /// Requests the field types of each shard from its leader. A shard fails if its leader is unknown, unreachable or
+    /// returns an error.
     pub async fn mappings(&self, shards: &[Shard], until: Instant) -> ShardResults<FieldTypes> {
         let responses = self.request(shards, ShardRequest::FieldTypes, until).await;
         only(responses, |response| match response {
@@ -124,7 +125,8 @@ impl Search {
         })
     }
 
-    /// Fetches the documents of a page. Fails with `TooMuch` if it is larger than [`PAGE_BYTES`].
+    /// Fetches the documents of a page of hits; the keys of `wanted` are indexes into `shards`. Failed shards are
+    /// listed in the result. Fails with `TooMuch` if the page exceeds [`PAGE_BYTES`] or a shard's limit.
     pub async fn fetch_page(
         &self,
         shards: &[Shard],

@@ -29,7 +29,7 @@ pub struct SplitDirectory {
 }
 
 impl SplitDirectory {
-    /// `path` must be an existing directory.
+    /// Wraps the existing directory `path` for tantivy, without any I/O.
     pub fn open(path: &Path) -> Self {
         Self {
             path: path.to_owned(),

@@ -131,7 +131,7 @@ impl PartitionIndex {
         Arc::clone(&self.building).lock_owned().await
     }
 
-    /// Blocks the thread until it has the indexing lock.
+    /// Blocks the thread until it has the exclusive right to build splits of this partition.
     pub fn blocking_lock(&self) -> IndexingGuard {
         Arc::clone(&self.building).blocking_lock_owned()
     }
@@ -153,7 +153,7 @@ impl PartitionIndex {
         self.split_set().missing(self.log.log_start()..below).start
     }
 
-    /// Length of the first range of committed offsets that is not indexed; 0 if all are indexed.
+    /// Length of the first range of offsets before `below` that is not indexed; 0 if all are indexed.
     pub fn missing(&self, below: i64) -> u64 {
         let missing = self.split_set().missing(self.log.log_start()..below);
         u64::try_from(missing.end - missing.start).unwrap_or(0)
@@ -272,7 +272,8 @@ impl PartitionIndex {
         Ok(Split::seal((&build_dir, &self.home), self.group, content)?)
     }
 
-    /// Indexes missing records before a search, until the deadline.
+    /// Indexes missing records before offset `below` for a search, until the deadline. Skips a backlog of `CHUNK` or
+    /// more records, and only logs errors.
     pub fn catch_up(&self, guard: &mut IndexingGuard, below: i64, until: Instant) {
         self.prepare(guard, below);
         // A longer backlog is left to the indexing thread, because the search would wait too long.
@@ -316,6 +317,7 @@ impl PartitionIndex {
         Ok(true)
     }
 
+    /// Drops the index splits that are only in memory. Their records count as not indexed again.
     pub fn drop_in_memory(&self) {
         self.split_set().drop_in_memory();
     }
@@ -326,7 +328,7 @@ impl PartitionIndex {
         young.map(|split| split.bytes()).sum()
     }
 
-    /// `below` is the offset after the last committed record.
+    /// The size of the index and its lag behind `below`, the offset after the last committed record.
     pub fn stats(&self, below: i64) -> IndexStats {
         let splits = self.splits();
         let sealed = splits.iter().filter(|split| split.is_sealed());

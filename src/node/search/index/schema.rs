@@ -110,6 +110,7 @@ pub fn tokenizers() -> TokenizerManager {
     tokenizers
 }
 
+/// The analyzer for full text: splits it into lowercase words and drops those longer than `LONGEST_WORD` bytes.
 pub fn word_analyzer() -> TextAnalyzer {
     TextAnalyzer::builder(SimpleTokenizer::default())
         .filter(RemoveLongFilter::limit(LONGEST_WORD + 1))

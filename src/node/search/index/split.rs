@@ -113,7 +113,7 @@ pub enum SplitError {
 }
 
 impl Split {
-    /// Fails if tantivy cannot open the index or measure its size.
+    /// Wraps an in-memory index as a split. Fails if tantivy cannot open the index or measure its size.
     pub fn new_in_memory(index: Index, content: SplitMeta) -> tantivy::Result<Self> {
         let mut split = Self::over(index, content, None, 0)?;
         split.bytes = split.searcher.space_usage()?.total().get_bytes();
@@ -195,6 +195,7 @@ impl Split {
         self
     }
 
+    /// The split's metadata, such as its offset range, record count and field types.
     pub fn content(&self) -> &SplitMeta {
         &self.content
     }
@@ -220,7 +221,7 @@ impl Split {
         (self.content.records > 0).then_some((&self.searcher, segment))
     }
 
-    /// Returns `false` if the index split has no record that can be sorted by the field.
+    /// Whether the split may have values of `field` to sort by. Always true unless it is a JSON path or a header.
     pub fn has_field(&self, field: &Field) -> bool {
         match field {
             Field::Path(path) | Field::Keyword(path) => self.content.kinds.contains_key(path),

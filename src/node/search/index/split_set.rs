@@ -36,7 +36,7 @@ impl SplitSet {
         &self.splits
     }
 
-    /// Adds index splits. They must not overlap with existing splits.
+    /// Adds index splits, keeping the set in offset order. Panics if any splits overlap.
     pub fn put(&mut self, more: Vec<Arc<Split>>) {
         self.splits.extend(more);
         self.splits.sort_by_key(|split| split.content().first);
@@ -68,6 +68,7 @@ impl SplitSet {
         self.splits.extract_if(.., is_old).collect()
     }
 
+    /// Drops the index splits that are not on disk.
     pub fn drop_in_memory(&mut self) {
         self.splits.retain(|split| split.is_sealed());
     }

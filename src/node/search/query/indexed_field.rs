@@ -39,6 +39,7 @@ pub enum NumericField {
 }
 
 impl NumericField {
+    /// The name of the field's column (fast field) in tantivy.
     pub fn column(self) -> &'static str {
         match self {
             Self::Partition => "partition",
@@ -50,6 +51,7 @@ impl NumericField {
 }
 
 impl IndexedField {
+    /// Maps a field of a query to where and how the index stores it.
     pub fn of(field: &Field) -> Self {
         match field {
             Field::AllText => Self::Text(FieldPath::field(FIELDS.all, "all")),
@@ -102,7 +104,7 @@ impl FieldPath {
         self.field == FIELDS.doc
     }
 
-    /// The start of a term, to which the caller adds a value.
+    /// An index term for this field without a value, which the caller appends.
     pub fn bare(&self) -> Term {
         match &self.path {
             Some(path) => Term::from_field_json_path(self.field, path, true),
@@ -122,6 +124,7 @@ impl FieldPath {
         }
     }
 
+    /// The name of the field's column in tantivy: the schema field, followed by `.PATH` if it has a JSON path.
     pub fn column(&self) -> String {
         match &self.path {
             Some(path) => format!("{}.{path}", self.name),

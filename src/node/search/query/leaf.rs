@@ -227,8 +227,8 @@ impl SplitCompiler<'_> {
     }
 }
 
-/// The first document whose offset is past a limit. Returns `max_doc` if there is none. Fails if the offset
-/// column cannot be read.
+/// The first document whose record offset satisfies `is_past`, by binary search; `max_doc` if there is none. Fails if
+/// the offset column cannot be read.
 pub fn first_past(segment: &SegmentReader, is_past: impl Fn(i64) -> bool) -> Result<DocId> {
     let offsets = segment.fast_fields().i64("offset");
     let offsets = offsets.map_err(|error| failed(&error))?.values;
@@ -244,6 +244,7 @@ pub fn first_past(segment: &SegmentReader, is_past: impl Fn(i64) -> bool) -> Res
     Ok(low)
 }
 
+/// A query for the records with a value between the bounds, in the field that the terms name.
 pub fn column_range(lower: Bound<Term>, upper: Bound<Term>) -> Box<dyn Compiled> {
     Box::new(RangeQuery::new(lower, upper))
 }

@@ -47,6 +47,7 @@ struct SplitCompiler<'a> {
 type Result<T> = std::result::Result<T, SearchError>;
 
 impl Compiler {
+    /// Creates a query compiler for one partition. `until` is the deadline of the search.
     pub fn new(partition: u32, until: Instant) -> Self {
         Self {
             partition,
@@ -78,6 +79,7 @@ pub fn failed(error: &TantivyError) -> SearchError {
     }
 }
 
+/// Converts an I/O error from reading the index to [`SearchError::Unreadable`].
 pub fn unreadable(error: &std::io::Error) -> SearchError {
     SearchError::Unreadable(error.to_string())
 }

@@ -96,6 +96,7 @@ pub fn of(value: &Scalar) -> Vec<TypedValue> {
     }
 }
 
+/// Formats a value as text. A date becomes its ms since the epoch.
 pub fn text(value: &Scalar) -> String {
     match value {
         Scalar::Text(text) => text.clone(),
@@ -120,7 +121,7 @@ pub fn whole(value: &Scalar) -> Result<i64> {
     }
 }
 
-/// Reads one end of a range of integers. Fails as [`whole`] does.
+/// Converts one end of a range to an integer bound. Fails if its value is neither a whole number nor a date.
 pub fn edge(edge: &Bound<Scalar>) -> Result<Bound<i64>> {
     Ok(match edge {
         Bound::Unbounded => Bound::Unbounded,
@@ -134,7 +135,7 @@ fn time(ms: i64) -> Option<DateTime> {
     fits.then(|| DateTime::from_timestamp_millis(ms))
 }
 
-/// A query for the records with a time in this range.
+/// A query for the records whose date `field` is between the bounds, which are in ms since the epoch.
 pub fn time_range(field: Field, lower: Bound<i64>, upper: Bound<i64>) -> Box<dyn Compiled> {
     const ENDS: i64 = i64::MAX / 1_000_000;
     let term = |ms: i64| {

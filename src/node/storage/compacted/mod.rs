@@ -77,7 +77,7 @@ impl CompactionPlan {
     /// The length of [`Self::encode`].
     pub const BYTES: usize = TAG.len() + 4 * size_of::<i64>();
 
-    /// The data of an entry with this plan. The entry is also the last one of its segment.
+    /// Encodes the plan as the payload of a log entry. Such an entry seals its segment.
     pub fn encode(&self) -> Bytes {
         let fields = [
             self.upto,
@@ -125,14 +125,15 @@ impl LogView {
         replaced
     }
 
-    /// Removes the compacted segments before `log_start`. The last one stays as long as Raft's log
-    /// has entries with its offsets: clients would see them again.
+    /// Removes and returns the compacted segments before `log_start`, and raises `tombstones_upto`. The last one stays
+    /// as long as Raft's log has entries with its offsets: clients would see them again.
     pub fn trim_compacted(&mut self, log_start: i64, tombstones_upto: i64) -> Vec<Segment> {
         self.tombstones_upto = self.tombstones_upto.max(tombstones_upto);
         let removed = self.trimmed(log_start);
         self.compacted.drain(..removed).collect()
     }
 
+    /// Whether [`Self::trim_compacted`] would remove a segment for this `log_start`.
     pub fn can_trim_compacted(&self, log_start: i64) -> bool {
         self.trimmed(log_start) > 0
     }
@@ -168,7 +169,8 @@ impl GroupLog {
         wanted.min(self.shared().segment_bytes)
     }
 
-    /// How far this replica has compacted its log: the offsets of a [`CompactionPlan`].
+    /// How far this replica has compacted its log: the end offset of the compacted records, and the offset before which
+    /// tombstones are removed.
     pub fn compacted_upto(&self) -> (i64, i64) {
         let view = &self.inner.lock().view;
         (view.compacted_end(), view.tombstones_upto)

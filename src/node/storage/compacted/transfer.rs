@@ -79,7 +79,7 @@ impl GroupLog {
         }
     }
 
-    /// Whether another replica copies the compacted segments.
+    /// Whether another replica is copying the compacted segments: it requested a piece within `COPY_PAUSE`.
     pub fn is_being_copied(&self) -> bool {
         let copied_at = self.inner.lock().copied_at;
         copied_at.is_some_and(|at| at.elapsed() < COPY_PAUSE)

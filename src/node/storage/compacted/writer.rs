@@ -44,8 +44,8 @@ struct OpenSegment {
 }
 
 impl<'a> CompactedWriter<'a> {
-    /// `segment_bytes` is the topic's config. Retention removes whole segments, so larger ones would keep old
-    /// records together with new ones.
+    /// Creates a writer of compacted segments that start at offset `from`. `segment_bytes` is the topic's config:
+    /// retention removes whole segments, so larger ones would keep old records together with new ones.
     pub fn new(log: &'a GroupLog, from: i64, segment_bytes: u64) -> Self {
         Self {
             segment_bytes: segment_bytes.max(MIN_BYTES),

@@ -84,6 +84,7 @@ impl Capacity {
         Ok(disk_space(&self.root)?.total as i64)
     }
 
+    /// Which writes the remaining disk space still allows.
     pub fn space(&self) -> SpaceLevel {
         *self
             .space

@@ -51,18 +51,18 @@ mod disabled {
             clippy::unnecessary_wraps,
             reason = "the planted twin"
         )]
-        /// Never fails: normal builds inject no faults.
+        /// The fault injection hook before each disk operation. Never fails: normal builds inject no faults.
         pub fn before(&self, _: DiskOperation, _: &str) -> io::Result<()> {
             Ok(())
         }
 
-        /// Always false: normal builds skip no syncs.
+        /// Whether to skip the sync of a file as an injected fault. Always false in normal builds.
         #[expect(clippy::unused_self, reason = "the planted twin")]
         pub fn forgets(&self, _: &str) -> bool {
             false
         }
 
-        /// Always false: normal builds skip no syncs.
+        /// Whether to skip syncs of directories as an injected fault. Always false in normal builds.
         #[expect(clippy::unused_self, reason = "the planted twin")]
         pub fn forgets_directories(&self) -> bool {
             false
@@ -123,6 +123,7 @@ mod planted {
             Self::planned(FaultPlan::parse(&text))
         }
 
+        /// Creates an injector of the disk faults in `plan`.
         pub fn planned(plan: FaultPlan) -> Self {
             Self {
                 plan,

@@ -62,7 +62,8 @@ struct LedgerState {
 }
 
 impl Ledger {
-    /// Opens the ledger of `root`. `None` if its file does not exist.
+    /// Opens the ledger that tracks unsynced changes in `root`. `None` if its file does not exist. Fails if it cannot
+    /// be opened or read.
     pub fn open_if_exists(root: &Path) -> io::Result<Option<Self>> {
         let path = root.join(NAME);
         if !path.exists() {
@@ -83,7 +84,8 @@ impl Ledger {
         }))
     }
 
-    /// Adds an existing file, unless the ledger already has it. Its content counts as synced.
+    /// Adds an existing file, unless the ledger already has it. Its content counts as synced. Fails if the ledger
+    /// cannot be written.
     pub fn opened(&self, path: &str, length: u64) -> io::Result<()> {
         let mut inner = self.inner();
         if inner.by_path.contains_key(path) {
@@ -92,18 +94,19 @@ impl Ledger {
         inner.put(FileSyncState::new(path, NameState::Synced, length))
     }
 
-    /// Records a new file, whose name is not durable yet.
+    /// Records a new file, whose name is not durable yet. Fails if the ledger cannot be written.
     pub fn created(&self, path: &str) -> io::Result<()> {
         self.inner()
             .put(FileSyncState::new(path, NameState::Created, 0))
     }
 
+    /// Records a new directory, whose name is not durable yet. Fails if the ledger cannot be written.
     pub fn directory_created(&self, path: &str) -> io::Result<()> {
         self.created(path)
     }
 
-    /// Marks a range as unsynced. Called before the bytes are written, so that the ledger is
-    /// correct even if the process is killed in between.
+    /// Marks a range as unsynced. Called before the bytes are written, so that the ledger is correct even if the
+    /// process is killed in between. Fails if the ledger cannot be written.
     pub fn writing(&self, path: &str, range: Range<u64>) -> io::Result<()> {
         self.inner().change(path, |slot| {
             let dirty = &slot.dirty;
@@ -115,7 +118,7 @@ impl Ledger {
         })
     }
 
-    /// Records that the file is durable with this length.
+    /// Records that the file is durable with this length. Fails if the ledger cannot be written.
     pub fn synced(&self, path: &str, length: u64) -> io::Result<()> {
         self.inner().change(path, |slot| {
             slot.dirty = 0..0;
@@ -123,8 +126,8 @@ impl Ledger {
         })
     }
 
-    /// Records a rename that is not durable yet. Called before the file is renamed, because it
-    /// keeps the file that the rename replaces.
+    /// Records a rename that is not durable yet. Called before the file is renamed, because it keeps the file that the
+    /// rename replaces. Fails on an I/O error.
     pub fn renaming(&self, from: &str, to: &str) -> io::Result<()> {
         self.keep_undo(to)?;
         let mut inner = self.inner();
@@ -142,8 +145,8 @@ impl Ledger {
         inner.put(slot)
     }
 
-    /// Records a removal that is not durable yet. Called before the file is removed, because it
-    /// keeps the file under a second name.
+    /// Records a removal that is not durable yet. Called before the file is removed, because it keeps the file under a
+    /// second name. Fails on an I/O error.
     pub fn removing(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let Some(slot) = inner.take(path)? else {
@@ -159,8 +162,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Removes a directory and its content from the ledger. A simulated power loss does not restore
-    /// them.
+    /// Removes a directory and its content from the ledger. A simulated power loss does not restore them. Fails if the
+    /// ledger cannot be written.
     pub fn forget_directory(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         for inside in inner.below(path) {
@@ -170,7 +173,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Records that all creations, renames and removals in the directory are durable.
+    /// Records that all creations, renames and removals in the directory are durable. Fails if the ledger cannot be
+    /// written.
     pub fn directory_synced(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let children: Vec<String> = (inner.slots.iter().flatten())
@@ -333,7 +337,7 @@ impl FileSyncState {
     }
 }
 
-/// Decodes all slots; a free slot is `None`.
+/// Decodes a ledger file into the sync state of one file per slot. A free slot is `None`.
 pub fn read_slots(bytes: &[u8]) -> Vec<Option<FileSyncState>> {
     bytes.chunks(SLOT).map(FileSyncState::from_bytes).collect()
 }

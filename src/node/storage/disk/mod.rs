@@ -57,7 +57,7 @@ pub struct DiskFile {
 }
 
 impl Disk {
-    /// `root` must exist. Fails if the quota is invalid or the ledger cannot be read.
+    /// Opens the existing storage directory `root`. Fails if the quota is invalid or the ledger cannot be read.
     pub fn open(root: &Path, faults: Faults) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),
@@ -67,7 +67,7 @@ impl Disk {
         }))
     }
 
-    /// Opens an existing file.
+    /// Opens a file for reading and writing. Fails if it is missing, or on an I/O error.
     pub fn file(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
         let file = self.named("open", path, |full| {
             OpenOptions::new().read(true).write(true).open(full)
@@ -76,8 +76,8 @@ impl Disk {
         Ok(self.handle(path, file))
     }
 
-    /// Creates an empty file, or empties an existing one. The name is durable after
-    /// [`Disk::sync_dir`].
+    /// Creates an empty file, or empties an existing one. The name is durable after [`Disk::sync_dir`]. Fails if the
+    /// parent is missing, or on an I/O error.
     pub fn create(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
         self.faults.before(DiskOperation::Name, path)?;
         let file = self.named("create", path, |full| {
@@ -92,7 +92,7 @@ impl Disk {
         Ok(self.handle(path, file))
     }
 
-    /// Creates a directory. Returns `false` if it already existed.
+    /// Creates a directory. Returns `false` if it already existed. Fails if the parent is missing, or on an I/O error.
     pub fn create_dir(&self, path: &str) -> io::Result<bool> {
         if self.full(path).is_dir() {
             return Ok(false);
@@ -118,7 +118,7 @@ impl Disk {
         free.next().expect("a directory has fewer than 2^64 files")
     }
 
-    /// Lists the names in a directory, sorted. A missing directory counts as empty.
+    /// Lists the names in a directory, sorted. A missing directory counts as empty. Fails on an I/O error.
     pub fn list(&self, path: &str) -> io::Result<Vec<String>> {
         let entries = match fs::read_dir(self.full(path)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -135,7 +135,7 @@ impl Disk {
         Ok(names)
     }
 
-    /// Reads a whole file. `None` if it does not exist.
+    /// Reads a whole file. `None` if it does not exist. Fails on any other I/O error.
     pub fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
         match fs::read(self.full(path)) {
             Ok(bytes) => Ok(Some(bytes)),
@@ -144,8 +144,8 @@ impl Disk {
         }
     }
 
-    /// Replaces the content of `path`: writes and syncs a new file, renames it, and syncs the
-    /// directory. After a power loss either the old or the new content is there.
+    /// Replaces the content of `path`: writes and syncs a new file, renames it, and syncs the directory. After a power
+    /// loss either the old or the new content is there. Fails on an I/O error.
     pub fn replace(self: &Arc<Self>, path: &str, bytes: &[u8]) -> io::Result<()> {
         let beside = format!("{path}.new");
         let file = self.create(&beside)?;
@@ -155,35 +155,36 @@ impl Disk {
         self.sync_dir(parent(path))
     }
 
-    /// Renames a file and replaces an existing `to`. Durable after [`Disk::sync_dir`].
+    /// Renames a file and replaces an existing `to`. Durable after [`Disk::sync_dir`]. Fails if `from` is missing, or
+    /// on an I/O error.
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.faults.before(DiskOperation::Name, from)?;
         self.update_ledger(|ledger| ledger.renaming(from, to))?;
         self.named("rename", from, |full| fs::rename(full, self.full(to)))
     }
 
-    /// Deletes a file, if it exists.
+    /// Deletes a file, if it exists. Fails on an I/O error.
     pub fn remove(&self, path: &str) -> io::Result<()> {
         self.faults.before(DiskOperation::Name, path)?;
         self.update_ledger(|ledger| ledger.removing(path))?;
         tolerate_missing(self.named("remove", path, fs::remove_file))
     }
 
-    /// Deletes a directory with its content, if it exists.
+    /// Deletes a directory with its content, if it exists. Fails on an I/O error.
     pub fn remove_dir(&self, path: &str) -> io::Result<()> {
         self.faults.before(DiskOperation::Name, path)?;
         self.update_ledger(|ledger| ledger.forget_directory(path))?;
         tolerate_missing(self.named("remove", path, fs::remove_dir_all))
     }
 
-    /// Adds a second name (a hard link) to a damaged file, to keep the file for analysis. The file
-    /// must not change any more. Does nothing if it does not exist.
+    /// Adds a second name (a hard link) to a damaged file, to keep the file for analysis. The file must not change any
+    /// more. Does nothing if it does not exist. Fails on an I/O error.
     pub fn link(&self, from: &str, to: &str) -> io::Result<()> {
         let link = |full: PathBuf| fs::hard_link(full, self.full(to));
         tolerate_missing(self.named("link", from, link))
     }
 
-    /// Makes the names in a directory durable.
+    /// Makes the names in a directory durable. Fails if it is missing, or on an I/O error.
     pub fn sync_dir(&self, path: &str) -> io::Result<()> {
         self.faults.before(DiskOperation::Sync, path)?;
         if self.faults.forgets_directories() {
@@ -220,31 +221,33 @@ impl Disk {
 }
 
 impl DiskFile {
-    /// Relative to the storage directory.
+    /// The file's path, relative to the storage directory.
     pub fn path(&self) -> &str {
         &self.path
     }
 
+    /// The free space tracker of the disk that holds this file.
     pub fn capacity(&self) -> &Capacity {
         &self.disk.capacity
     }
 
+    /// The file's size in bytes. Fails if its metadata cannot be read.
     pub fn len(&self) -> io::Result<u64> {
         Ok(self.failed("inspect", self.file.metadata())?.len())
     }
 
-    /// Fills `buffer` from `position`. Fails if the file ends before the buffer is full.
+    /// Fills `buffer` from byte `position`. Fails if the file ends before the buffer is full, or on an I/O error.
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         self.disk.faults.before(DiskOperation::Read, &self.path)?;
         self.failed("read", self.file.read_exact_at(buffer, position))
     }
 
-    /// Writes all of `bytes`, unlike `pwrite`, which may write only a part.
+    /// Writes all of `bytes` at byte `position`, without syncing. Fails on an I/O error, such as a full disk.
     pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.write_all_at(&mut [IoSlice::new(bytes)], position)
     }
 
-    /// Writes all slices in order, starting at `position`.
+    /// Writes all slices in order from byte `position`, without syncing. Fails on an I/O error, such as a full disk.
     pub fn write_all_at(
         &self,
         mut slices: &mut [IoSlice<'_>],
@@ -273,6 +276,7 @@ impl DiskFile {
         Ok(())
     }
 
+    /// Truncates or extends the file to `length` bytes, without syncing. Fails on an I/O error.
     pub fn set_len(&self, length: u64) -> io::Result<()> {
         self.disk.faults.before(DiskOperation::Write, &self.path)?;
         self.failed("cut", self.file.set_len(length))

@@ -422,7 +422,7 @@ impl StoredEntry {
         })
     }
 
-    /// Size of the entry in its segment.
+    /// The number of bytes that the entry takes in its segment's data file.
     pub fn data_len(&self) -> u64 {
         self.kind.data_len(self.payload.len() as u64)
     }

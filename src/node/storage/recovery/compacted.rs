@@ -20,8 +20,8 @@ use crate::node::storage::{DamagedLog, GroupId, KeptRecords, StoredMembers, Vote
 use crate::protocol::records::{BatchBuilder, emptied, patch};
 
 impl Recovery {
-    /// Repairs logs with damaged compacted segments: undoes the compaction if possible, drops the damaged
-    /// blocks on a sole voter, and otherwise resets the log.
+    /// Repairs logs with damaged compacted segments: undoes the compaction if possible, drops the damaged blocks on a
+    /// sole voter, and otherwise resets the log. Fails on an I/O error.
     pub fn repair_compacted(
         &mut self,
         snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,
@@ -66,7 +66,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Purges damaged entries that compaction has replaced. Returns whether the log is valid now.
+    /// Purges damaged entries that compaction has replaced. Returns whether the log is valid now. Fails on an I/O
+    /// error.
     pub fn purge_damaged(&mut self, id: GroupId) -> io::Result<bool> {
         let view = &self.segment_writer.groups[&id].view;
         let Some(compacted) = view.compacted.last() else {

@@ -12,7 +12,7 @@ use crate::node::storage::view::LogView;
 use crate::node::storage::{DamagedLog, GroupId, KeptRecords, Lost};
 
 impl Recovery {
-    /// Replaces a log's damaged segments by their copies. Returns whether the log is valid now.
+    /// Replaces a log's damaged segments by their copies. Returns whether the log is valid now. Fails on an I/O error.
     pub fn restore(&mut self, id: GroupId) -> io::Result<bool> {
         let view = &self.segment_writer.groups[&id].view;
         let directory = directory(id);
@@ -37,8 +37,8 @@ impl Recovery {
         Ok(true)
     }
 
-    /// Truncates a log before its first damaged entry. The files with the damaged entry and all
-    /// later ones are kept in a directory `<group>.bad-<n>`.
+    /// Truncates a log before its first damaged entry. The files with the damaged entry and all later ones are kept in
+    /// a directory `<group>.bad-<n>`. Fails on an I/O error.
     pub fn truncate_damaged(&mut self, id: GroupId) -> io::Result<()> {
         let Some(written) = self.segment_writer.groups.get_mut(&id) else {
             return Ok(());
@@ -96,7 +96,8 @@ impl Recovery {
         }
     }
 
-    /// Keeps the valid entries of a damaged log, and reports that it may have lost the later ones.
+    /// Keeps the valid entries of a damaged log, and reports that it may have lost the later ones. Fails if the log has
+    /// no valid entry and its directory cannot be renamed.
     pub fn keep_valid_part(&mut self, id: GroupId, failed: FailedLog) -> io::Result<()> {
         let FailedLog {
             what,
@@ -121,7 +122,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Renames the directory of a log, and starts an empty log in its place.
+    /// Renames a log's directory to `<group>.bad-<n>`, starts an empty log with the same vote, and reports the damage
+    /// `what`. Fails if the rename fails.
     pub fn start_again(&mut self, id: GroupId, what: &str) -> io::Result<()> {
         let directory = directory(id);
         let bad = self.disk.unused_bad_name(&directory);

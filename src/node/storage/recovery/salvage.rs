@@ -38,8 +38,8 @@ pub struct WalEnd {
 }
 
 impl Recovery {
-    /// Decides whether the log ends with an incomplete write or with damage. Returns the position
-    /// where the write-ahead log continues.
+    /// Decides whether the log ends with an incomplete write or with damage. Returns the position where the write-ahead
+    /// log continues. Fails on an I/O error.
     pub fn classify_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
         let found = self.reader.heads_after(end.wal_position, newest)?;

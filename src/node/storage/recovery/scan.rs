@@ -49,6 +49,7 @@ pub struct WalReader {
 }
 
 impl WalReader {
+    /// Creates a reader over the write-ahead log's files. Fails if their directory cannot be listed.
     pub fn new(disk: Arc<Disk>) -> io::Result<Self> {
         let names = disk.list(wal::DIRECTORY)?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| wal::number(name)).collect();
@@ -60,14 +61,14 @@ impl WalReader {
         })
     }
 
-    /// Whether the write-ahead log still has the bytes of this file up to this position.
+    /// Whether the WAL file of `wal_position` exists and extends to that position. Fails if its size cannot be read.
     pub fn reaches(&mut self, wal_position: WalPosition) -> io::Result<bool> {
         Ok(self.numbers.contains(&wal_position.file)
             && wal_position.position <= self.length(wal_position.file)?)
     }
 
-    /// Reads the next complete batch: at `wal_position`, or at the start of the next file. `None` if neither
-    /// has one.
+    /// Reads the next complete batch: at `wal_position`, or at the start of the next file. `None` if neither has one.
+    /// Fails if a WAL file cannot be read.
     pub fn next(&mut self, wal_position: WalPosition) -> io::Result<Option<WalBatch>> {
         if let Some(batch) = self.batch_at(wal_position)? {
             return Ok(Some(batch));
@@ -109,7 +110,8 @@ impl WalReader {
         }))
     }
 
-    /// Finds all record headers after `wal_position`, in order, up to batch number `newest`.
+    /// Finds all record headers after `wal_position`, in order, up to batch number `newest`. Fails if a WAL file cannot
+    /// be read.
     pub fn heads_after(
         &mut self,
         wal_position: WalPosition,

@@ -247,7 +247,8 @@ pub struct SyncEvidence {
     pub number: u64,
 }
 
-/// Reads the last row of each index file of a group. An I/O error means that the disk failed.
+/// Finds a group's highest segment number, and the newest WAL batch that the last rows of its index files prove to be
+/// synced. Fails on an I/O error.
 pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
     let directory = directory(id);
     let mut evidence = SyncEvidence::default();

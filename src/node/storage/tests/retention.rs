@@ -249,7 +249,7 @@ fn segments_before_the_log_start_are_purged() {
 }
 
 #[test]
-fn a_segment_without_timestamps_expires_by_the_clock() {
+fn a_segment_without_timestamps_ages_from_a_broker_assigned_time() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);

@@ -25,6 +25,7 @@ const FENCED: i16 = 2;
 
 type PartitionResult = Result<(), ResponseError>;
 
+/// Handles AddPartitionsToTxn for each transaction in the request. Each partition gets its own error code.
 pub async fn handle(
     coordinators: &TransactionCoordinators,
     version: i16,
@@ -50,6 +51,7 @@ pub async fn handle(
     respond(version, join_all(results).await)
 }
 
+/// Builds the AddPartitionsToTxn response. Before version 4, it holds the result of only one transaction.
 pub fn respond(
     version: i16,
     mut results: Vec<AddPartitionsToTxnResult>,
@@ -63,8 +65,8 @@ pub fn respond(
 }
 
 impl TransactionCoordinators {
-    /// Adds partitions for AddOffsetsToTxn, which has the same versions for its errors. Fails if this
-    /// node is not the coordinator, the producer is unknown or fenced, or the transaction is busy.
+    /// Adds partitions to the transaction `id`, for an AddOffsetsToTxn request of this `version`. Fails if this node is
+    /// not the coordinator, the producer is unknown or fenced, or the transaction is busy.
     pub async fn add(
         &self,
         version: i16,
@@ -208,8 +210,7 @@ fn producer(transaction: &AddPartitionsToTxnTransaction) -> Producer {
     }
 }
 
-/// The first error in the response to another node, without the partitions that were not attempted
-/// because of it.
+/// Fails with the first partition error in the response, ignoring `OperationNotAttempted`.
 pub fn first_error(response: &AddPartitionsToTxnResponse) -> PartitionResult {
     let topics = response.results_by_transaction.iter();
     let topics = topics.flat_map(|transaction| &transaction.topic_results);

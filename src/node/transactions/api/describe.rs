@@ -19,6 +19,7 @@ use crate::node::transactions::coordinators::CoordinatorLookup;
 use crate::node::transactions::records::{self, TransactionValue};
 use crate::node::transactions::table::TransactionTable;
 
+/// Handles DescribeTransactions. `shard` finds the coordinator of a transactional id.
 pub async fn describe<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DescribeTransactionsRequest,

@@ -52,6 +52,7 @@ impl EndContext {
     }
 }
 
+/// Handles EndTxn: commits or aborts the transaction. An error in `context` becomes the response's error code.
 pub async fn handle<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,

@@ -65,7 +65,7 @@ fn without_fenced(error: ResponseError) -> ResponseError {
     }
 }
 
-/// Partitions by topic, for a request between nodes.
+/// Groups adjacent (topic, partition index) pairs by topic, for an AddPartitionsToTxn request.
 pub fn topics_of(partitions: &[(TopicName, i32)]) -> Vec<AddPartitionsToTxnTopic> {
     let topics = partitions
         .chunk_by(|one, next| one.0 == next.0)

@@ -25,7 +25,7 @@ static SCHEMAS: LazyLock<Vec<ApiSchema>> = LazyLock::new(|| {
     SUPPORTED_APIS.iter().map(schema).collect()
 });
 
-/// Panics if the API is not supported.
+/// The field layout of an API's requests and responses. Panics if the API is not supported.
 pub fn schema_of(key: ApiKey) -> &'static ApiSchema {
     let mut rows = SCHEMAS.iter();
     rows.find(|row| row.key == key)

@@ -35,8 +35,8 @@ enum MoveRequest {
     Cancel,
 }
 
-/// The requests for each partition that moves. `original` has the present replicas, by topic. A partition of the
-/// first topic always moves.
+/// Draws random reassignment requests, one list per partition. `original` has the present replicas, by topic. A
+/// partition of the first topic always moves: with `copies_from`, to that node alone and back.
 pub fn draw(
     rng: &mut StdRng,
     nodes: &[NodeId],
@@ -85,8 +85,8 @@ fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: us
     }
 }
 
-/// Sends the requests, and returns whether a broker has listed a move. Any of them may fail: a fault may hit the
-/// broker, or a move may be over already.
+/// Sends the planned reassignment requests, and returns whether a broker listed any reassignment as ongoing. Ignores
+/// failed requests: a fault may hit the broker, or a move may be over already.
 pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
     let partitions = plan.iter().map(async |requests| {
         let mut has_moved = false;

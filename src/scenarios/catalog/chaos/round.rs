@@ -44,7 +44,7 @@ pub struct ChaosRound {
 }
 
 impl ChaosRound {
-    /// Draws the next round. A node is killed or paused at most once per round.
+    /// Chooses random faults for the next round. A node is killed or paused at most once per round.
     pub fn draw(rng: &mut StdRng, nodes: &[NodeId]) -> Self {
         let mut free = nodes.to_vec();
         free.shuffle(rng);

@@ -51,6 +51,7 @@ impl ContentTable {
         contents
     }
 
+    /// Resolves a content id to a value that was sent, or to content that was read but never sent.
     pub fn kind(&self, content: ContentId) -> ContentKind {
         match (content.0 as usize).checked_sub(self.values.len()) {
             None => ContentKind::Sent(content.0),
@@ -58,7 +59,7 @@ impl ContentTable {
         }
     }
 
-    /// Describes a content for people.
+    /// Describes a record's content for a report, such as `v3.17, which was never sent`.
     pub fn show(&self, content: ContentId) -> String {
         match self.kind(content) {
             ContentKind::Sent(index) => self.values.id(index).to_string(),
@@ -87,7 +88,7 @@ impl ContentTable {
         }
     }
 
-    /// Visits each record with its content: first the values, then the unexpected records.
+    /// Calls `visit` with the offset and content id of each record: first the values, then the unexpected records.
     pub fn each(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
         for run in &records.values {
             self.values.pieces(run.range(), |place, count, index| {

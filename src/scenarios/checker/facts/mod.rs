@@ -112,7 +112,7 @@ impl<'a> HistoryIndex<'a> {
         &self.history.attempts[self.sent[index].first()]
     }
 
-    /// `None` if no attempt to send the value is in the history.
+    /// Where a value was sent, acked and read. `None` if no attempt to send it is in the history.
     pub fn sent_value(&self, value: ValueId) -> Option<&SentValue> {
         let mut found = None;
         let values = &self.contents.values;
@@ -120,7 +120,8 @@ impl<'a> HistoryIndex<'a> {
         self.sent.get(found? as usize)
     }
 
-    /// The offset at which a value was acked. `None` without an ack that has an offset.
+    /// The offset at which the value with this index in `self.sent` was acked. `None` without an ack that has an
+    /// offset.
     pub fn ack_of(&self, index: u32) -> Option<i64> {
         let attempt = &self.history.attempts[self.sent[index as usize].acked()?];
         let first = self.contents.values.index(attempt.values.0);

@@ -34,7 +34,8 @@ impl ContentsByOffset {
         }
     }
 
-    /// Adds a record. If a different content was seen at this offset before, returns that content.
+    /// Notes the content seen at an offset. If a different one was seen there before, keeps and returns that one;
+    /// otherwise returns `None`.
     pub fn put(&mut self, offset: i64, content: ContentId) -> Option<ContentId> {
         let cell = self.cell(offset);
         if *cell == EMPTY {

@@ -45,13 +45,15 @@ impl SentValue {
         self.may_be_stored == 0
     }
 
-    /// Whether retries explain the copies of the value.
+    /// Whether duplicates of the value are allowed: it was sent without idempotence, and has no more copies than
+    /// attempts that may have stored it.
     pub fn may_be_repeated(&self) -> bool {
         !self.idempotent && self.copies <= self.may_be_stored
     }
 }
 
-/// Returns all sent values by index. `number` returns the number of a partition.
+/// Summarizes the produce attempts of each value, in the order of `values`. `number` maps a partition to its index
+/// among all partitions.
 pub fn sent(
     history: &History,
     values: &ValueIndexMap,

@@ -78,13 +78,13 @@ impl TransactionIndex {
         history.transactions.get(owner as usize)
     }
 
-    /// Whether no replica returns the transaction of a content at the end.
+    /// Whether the record belongs to a transaction that no replica returns in the final `read_committed` reads.
     pub fn is_hidden(&self, content: ContentId) -> bool {
         let owner = self.owners.get(content.0 as usize);
         owner.and_then(|owner| self.visibility.get(*owner as usize)) == Some(&Visibility::None)
     }
 
-    /// Each transaction with its visibility.
+    /// Each transaction, with how much of it the final `read_committed` reads returned.
     pub fn all<'a>(
         &self,
         history: &'a History,

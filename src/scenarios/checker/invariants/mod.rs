@@ -25,6 +25,7 @@ use super::findings::ViolationLog;
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{Micros, Records};
 
+/// Checks the history against one invariant, and adds violations and missing evidence to `findings`.
 pub fn check(invariant: Invariant, facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let check = match invariant {
         Invariant::AckedIsDurable => acked_is_durable::check,

@@ -10,7 +10,7 @@ use crate::scenarios::checker::facts::{ContentId, ContentKind, HistoryIndex, Uns
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{Micros, ReadAnswer, Records, TopicPartition};
 
-/// Reports each record that must not be in its partition.
+/// Reports each record that was read from a partition although no produce attempt can have stored it there.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut reported = HashSet::new();
     for read in &facts.history.reads {

@@ -20,7 +20,7 @@ use crate::scenarios::history::{
     TopicPartition,
 };
 
-/// Checks the three rules in the documentation of this module.
+/// Reports records whose offsets contradict the order of sends and acks, and readers that go back or skip records.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     producers(facts, findings);
     readers(facts, findings);

@@ -17,6 +17,7 @@ use timeline::{n, timelines};
 
 pub use application::application_html;
 
+/// Renders the report as a complete HTML page.
 pub fn html(report: &Report) -> String {
     let body = html! {
         (head(report))

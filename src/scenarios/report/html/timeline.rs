@@ -153,7 +153,7 @@ fn rows(data: &TimelineData, rows: &[TimelineRow], top: f64, axis: Axis) -> Mark
     }
 }
 
-/// Shortens a name to `width`. Keeps the end of the name, which says more than its beginning.
+/// Shortens a name to fit `width` pixels. Keeps the end of the name, which says more than its beginning.
 pub fn fitting(name: &str, width: f64) -> String {
     let letters = (width / LETTER) as usize;
     let all = name.chars().count();
@@ -287,7 +287,7 @@ impl Axis {
         span.to >= self.from && span.from <= self.to
     }
 
-    /// About eight round times with their labels.
+    /// The x position and label of about eight tick marks at round times.
     pub fn ticks(self) -> Vec<(f64, String)> {
         let (from, to) = (self.from.0 as f64, self.to.0 as f64);
         let step = round_step((to - from) / 8.0);

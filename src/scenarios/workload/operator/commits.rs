@@ -83,8 +83,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Records a wrong offset as a failed expectation, and commits the next one. Fails if the coordinator
-    /// cannot be reached, or returns an error.
+    /// Fetches a group's committed offset, records a failed expectation if it is wrong, and commits the next
+    /// one. Fails if the coordinator cannot be reached, or returns an error.
     pub(super) async fn check_and_commit(&mut self, group: usize) -> RequestResult {
         let (id, timeout) = (self.group_id(group), self.timeout());
         let found = self

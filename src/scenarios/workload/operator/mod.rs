@@ -108,7 +108,7 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// The first [`Self::verify`] creates the topic.
+    /// An operator with its own topic, whose name begins with `prefix`. The first [`Self::verify`] creates it.
     pub fn new(context: &RunContext, prefix: &str, removal: Removal, seed: u64) -> Self {
         Self {
             context: context.clone(),
@@ -123,7 +123,8 @@ impl Operator {
         }
     }
 
-    /// Runs operations until the future is dropped, which is safe at any time. Any of them may fail.
+    /// Runs operations on the operator's topic and ignores their errors, until the future is dropped, which
+    /// is safe at any time.
     pub async fn run(&mut self) -> Infallible {
         self.timeout = TIMEOUT_IN_FAULTS;
         loop {

@@ -111,7 +111,7 @@ impl LinkFault {
             .collect()
     }
 
-    /// Fails if the fault is invalid for a cluster of these nodes.
+    /// Fails if the fault names a node outside `nodes`, or has an invalid pair, grouping or delay.
     pub fn check(&self, nodes: &BTreeSet<NodeId>) -> Result<(), FaultError> {
         match self {
             Self::Partition(groups) => check_groups(groups, nodes),

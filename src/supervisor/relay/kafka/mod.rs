@@ -48,7 +48,8 @@ pub fn no_client_links(cluster: &str) -> ControlError {
 }
 
 impl ClientRelays {
-    /// `None` if the cluster has no such relays. Fails if their thread cannot start.
+    /// Starts the thread for the relays between clients and nodes; [`Self::listen`] opens their ports. `None`
+    /// if the cluster has no such relays. Fails if the thread cannot start.
     pub fn start(spec: &ClusterSpec) -> io::Result<Option<Self>> {
         let listeners: Vec<_> = spec
             .client_links
@@ -106,15 +107,17 @@ impl ClientRelays {
             .send_if_modified(|faults| faults.extract_if(.., |fault| fault.id == id).count() > 0);
     }
 
-    /// False once the fault has hit as many requests as its count allows.
+    /// Whether the fault is still active: it was not removed, and has not used up its count of requests.
     pub fn has_fault(&self, id: FaultId) -> bool {
         self.faults.borrow().iter().any(|fault| fault.id == id)
     }
 
+    /// Subscribes to changes of the active client faults.
     pub fn watch(&self) -> watch::Receiver<Vec<ActiveClientFault>> {
         self.faults.subscribe()
     }
 
+    /// A handle to the recorder of client traffic. It records nothing if the cluster has no client links.
     pub fn recorder(&self) -> SharedRecorder {
         self.recorder.clone()
     }

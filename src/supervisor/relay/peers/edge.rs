@@ -34,6 +34,7 @@ impl EdgeState {
         resets: 0,
     };
 
+    /// The current effect on bytes that travel in `direction`.
     pub fn of(&self, direction: Direction) -> LinkEffect {
         match direction {
             Direction::Forward => self.forward,
@@ -41,6 +42,7 @@ impl EdgeState {
         }
     }
 
+    /// Whether either direction has this effect.
     pub fn has(&self, fault: LinkEffect) -> bool {
         self.forward == fault || self.backward == fault
     }
@@ -81,8 +83,8 @@ pub struct Relay {
 pub struct RelayControl(watch::Sender<EdgeState>);
 
 impl Relay {
-    /// Must be called within the tokio runtime that serves the ping connections; `data` serves all others.
-    /// Fails if `listen` cannot be bound.
+    /// Starts a relay from `listen` to `upstream`, and returns it with the control for its faults. The current tokio
+    /// runtime serves ping connections, and `data` all others. Fails if `listen` cannot be bound.
     pub fn start(
         listen: SocketAddr,
         upstream: SocketAddr,

@@ -52,8 +52,8 @@ pub struct RelayProbe {
 }
 
 impl RelayProbe {
-    /// Fails unless the relay reports that it holds a new connection with this effect or a stronger one,
-    /// and no answer comes. Silence alone proves nothing: the machine may be busy, or the node down.
+    /// Checks with a new connection that a link fault works. Fails if an answer gets through early, or the relay does
+    /// not report `expected` or a stronger effect. Silence alone could be a busy machine or a dead node.
     pub async fn confirm(&self, expected: LinkEffect) -> Result<(), LinkProbeError> {
         let (mut reports, began) = (self.held.subscribe(), Instant::now());
         // The address is needed even if a reset makes `connect` fail.
@@ -115,7 +115,7 @@ pub async fn target(
     Ok((peer.dial, PREFACE))
 }
 
-/// Sends a probe. Fails if the connection ends, or no answer comes in time.
+/// Sends `greeting` to `address` and waits for an answer. Fails if the connection fails, or none comes in time.
 pub async fn answers(
     address: SocketAddr,
     greeting: &[u8],

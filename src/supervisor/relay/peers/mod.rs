@@ -99,6 +99,7 @@ impl Relays {
         self.runtimes.data.wait_until_applied();
     }
 
+    /// One probe for each relay, to confirm that a link fault has taken effect there.
     pub fn probes(&self, engine: &Engine) -> Vec<RelayProbe> {
         let probes = self.edges.iter().map(|(edge, relay)| RelayProbe {
             edge: *edge,

@@ -177,7 +177,7 @@ impl AckChart {
         self.columns.iter().skip(skipped).copied()
     }
 
-    /// Number of records in the last second.
+    /// The number of records acked in the last second.
     pub fn rate(&self) -> u64 {
         self.last(10).map(|column| column.acked).sum()
     }

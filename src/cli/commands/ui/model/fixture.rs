@@ -11,7 +11,7 @@ use crate::supervisor::{
     ClusterState, ClusterStatus, LastErrors, NodePartitionStats, NodeState, NodeView,
 };
 
-/// The status of a partition, as its leader reports it.
+/// A sample status from the leader of a partition with three in-sync replicas and the high watermark `high`.
 pub fn partition(topic: &str, index: u32, leader: u64, high: i64) -> PartitionStatus {
     let topic_id = TopicId(uuid::Uuid::from_u64_pair(1, topic.len() as u64));
     PartitionStatus {
@@ -30,7 +30,7 @@ pub fn partition(topic: &str, index: u32, leader: u64, high: i64) -> PartitionSt
     }
 }
 
-/// A node's status, without links.
+/// A sample status of a ready node that hosts `partitions` and has no links to peers.
 pub fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
     NodeStatus {
         node: NodeId(id),
@@ -132,10 +132,12 @@ fn view(id: u64) -> NodeView {
     }
 }
 
+/// Presses `key` without modifiers. Returns the action for the caller to perform; `None` if there is none.
 pub fn press(model: &mut Model, key: KeyCode) -> Option<Effect> {
     model.press(KeyEvent::new(key, KeyModifiers::NONE))
 }
 
+/// Types the character `key`. Returns the action for the caller to perform; `None` if there is none.
 pub fn press_char(model: &mut Model, key: char) -> Option<Effect> {
     press(model, KeyCode::Char(key))
 }

@@ -29,7 +29,7 @@ pub enum QuitChoice {
 }
 
 impl Model {
-    /// Handles a key. `None` if it needs no action outside the model.
+    /// Updates the model for a key press. Returns the action for the caller to perform; `None` if there is none.
     pub fn press(&mut self, key: KeyEvent) -> Option<Effect> {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         let is_interrupt = control && key.code == KeyCode::Char('c');

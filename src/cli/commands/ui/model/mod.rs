@@ -188,6 +188,7 @@ impl Model {
         }
     }
 
+    /// The ids of the cluster's nodes; empty without a connection to the cluster.
     pub fn nodes(&self) -> Vec<NodeId> {
         let nodes = self.status().map(|status| &status.nodes[..]);
         let nodes = nodes.unwrap_or_default().iter();
@@ -209,6 +210,7 @@ impl Model {
         self.changed = true;
     }
 
+    /// Updates the dashboard's state from `message`, and requests a redraw if something visible has changed.
     pub fn apply(&mut self, message: Message) {
         let changed = match message {
             Message::Status(status) => self.on_status(*status),

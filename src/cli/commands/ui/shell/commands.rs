@@ -29,7 +29,7 @@ use crate::supervisor::{
 /// Interval at which a scenario's progress is read.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
-/// Runs a command and reports its result.
+/// Runs a dashboard command on the cluster `name`, and sends its result or error to `outbox`.
 pub async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Message>) {
     let status = match request(&name, &command).await {
         Ok(result) => CommandStatus::Done(result),

@@ -23,7 +23,8 @@ const PACE: Duration = Duration::from_millis(10);
 const VALUE: [u8; 100] = [b'.'; 100];
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Produces records until the future is dropped. Reports an error if it cannot start.
+/// Produces the dashboard's test load until the future is dropped. If it cannot start, sends the error to
+/// `outbox` and returns.
 pub async fn run(cluster: ClusterName, outbox: Sender<Message>) {
     let opened = open(&cluster).await;
     let status = match &opened {

@@ -31,7 +31,8 @@ const MEASURE_EACH: u32 = 20;
 
 type StatusReceiver = watch::Receiver<Option<Box<ClusterStatus>>>;
 
-/// Samples the nodes while the cluster is running.
+/// Periodically sends the nodes' status and their CPU and memory usage to `outbox`. Pauses while the cluster is
+/// not running.
 pub async fn run(mut status: StatusReceiver, outbox: Sender<Message>) {
     let mut ticks = interval(SAMPLE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);

@@ -17,7 +17,8 @@ const REFRESH: Duration = Duration::from_secs(1);
 /// Retry interval while the cluster is not running.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
-/// Stays connected to the cluster, and retries while it is not running.
+/// Forwards updates from the cluster's supervisor to `outbox`, and reconnects whenever the connection is lost.
+/// Returns if `outbox` is closed at that point.
 pub async fn run(name: ClusterName, ownership: Ownership, outbox: Sender<Message>) {
     loop {
         let Err(error) = forward(&name, ownership, &outbox).await;

@@ -17,7 +17,7 @@ pub struct UsageMeter {
 }
 
 impl UsageMeter {
-    /// The current usage of the nodes' processes. Nodes without a process are left out.
+    /// Each node's resident memory, and its CPU usage since the last call. Nodes without a process are left out.
     pub fn measure(
         &mut self,
         nodes: &[PolledNode],

@@ -25,6 +25,7 @@ const USUAL: u64 = 3;
 /// Possible bar heights in one row.
 const STEPS: u64 = 8;
 
+/// Draws the bar chart of acked records over time, newest on the right.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let columns: Vec<Column> = model.acks.last(usize::from(area.width)).collect();
     let peak = columns.iter().map(|column| column.acked).max().unwrap_or(0);

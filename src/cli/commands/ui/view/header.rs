@@ -9,6 +9,7 @@ use crate::cli::commands::ui::model::{ClusterConnection, Model, Ownership, TestL
 use crate::cli::output::render::{Tone, tables};
 use crate::supervisor::ClusterStatus;
 
+/// Draws the top line: the cluster's name, state and bootstrap addresses.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let mut spans = vec![
         theme.span(Tone::Notice, " chronik-dev "),

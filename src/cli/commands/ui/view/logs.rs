@@ -14,6 +14,7 @@ use crate::supervisor::is_error;
 /// `12:00:00.123` in `2026-01-31T12:00:00.123456Z`.
 const CLOCK: std::ops::Range<usize> = 11..23;
 
+/// Draws the newest log lines that pass the filter and fit in `area`.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let block = pane(theme, title(model, theme));
     let room = usize::from(block.inner(area).height);

@@ -67,6 +67,7 @@ const STRIP: (u16, u16) = (4, 6);
 /// Minimum number of rows of a tall screen.
 const TALL: u16 = 32;
 
+/// Draws the whole dashboard: header, panes, footer and any open dialog.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>) {
     let [top, body, bottom] = Layout::vertical([
         Constraint::Length(1),

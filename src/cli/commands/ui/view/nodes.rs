@@ -117,7 +117,7 @@ fn links(model: &Model, node: &NodeView) -> (Tone, String) {
     }
 }
 
-/// Number of rows of the pane: title, headers, nodes and problems.
+/// The rows that the node pane takes when `room` rows are available; 0 without a connection to the cluster.
 pub fn height(model: &Model, room: u16) -> u16 {
     let Some(status) = model.status() else {
         return 0;
@@ -135,6 +135,7 @@ fn notes(status: &ClusterStatus, room: u16) -> u16 {
     (wrong(status).len() as u16).min(most)
 }
 
+/// Draws the table of nodes, and the cluster's problems below it. Draws nothing without a connection.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let Some(status) = model.status() else {
         return;

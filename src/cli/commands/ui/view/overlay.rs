@@ -41,6 +41,7 @@ const HELP: [(&str, &str); 17] = [
     ),
 ];
 
+/// Draws the open dialog (help, scenario list or quit prompt), if any, over the dashboard.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>) {
     match &model.mode {
         Mode::Normal | Mode::Filtering { .. } => {}

@@ -28,6 +28,7 @@ struct Column {
 
 type CellText = Box<dyn Fn(&Row) -> (Tone, String)>;
 
+/// Draws the table of partitions at the current scroll position.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let columns = columns(&model.nodes(), area.width);
     let room = usize::from(area.height.saturating_sub(2));

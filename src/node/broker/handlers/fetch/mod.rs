@@ -54,8 +54,8 @@ type PartitionResult = Result<FetchPartitionData, ResponseError>;
 /// The replica on this node, or the error for the client.
 type Replica = Result<Arc<Partition>, ResponseError>;
 
-/// Responds with the partitions of the request, or with those of its session that have changed.
-/// Also returns the memory reserved for the response.
+/// Handles Fetch: returns the records of the requested partitions, or of those in its session that have changed. Also
+/// returns the memory reservation of the response; `None` if it has none, as for a rejected request.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -39,12 +39,11 @@ impl FetchPartitionData {
         }
     }
 
-    /// Adds the aborted transactions for `read_committed`. `aborted_below` returns those that begin
-    /// below an offset.
+    /// Adds the aborted transactions to a `read_committed` fetch that starts at offset `from`. `aborted_below` returns
+    /// those that begin below an offset.
     ///
-    /// Retention removes aborted transactions from the list together with their records. So the log
-    /// start is read after the list. If it has passed `from` by then, the list may lack some. That
-    /// fails with `OffsetOutOfRange`.
+    /// Fails with `OffsetOutOfRange` if the log start has passed `from`, because retention may then have removed some
+    /// of them from the list. That is why `log_start` is called after `aborted_below`.
     pub fn committed(
         mut self,
         from: i64,
@@ -111,8 +110,8 @@ pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
     })
 }
 
-/// Returns the last common epoch and its end offset if the client's log diverges (KIP-595). Fails
-/// with `OffsetOutOfRange` if the log has no end offset for the client's last fetched epoch.
+/// Returns the last common epoch and its end offset if the client's log diverges (KIP-595), otherwise `None`. Fails
+/// with `OffsetOutOfRange` if `end_of_epoch` finds no end offset for the client's last fetched epoch.
 pub fn diverging(
     requested: &FetchPartition,
     end_of_epoch: impl FnOnce() -> (i32, i64),
@@ -146,6 +145,7 @@ pub fn is_complete(request: &FetchRequest, results: &[PartitionResult]) -> bool 
         || results.iter().flatten().any(FetchPartitionData::is_cut)
 }
 
+/// The total size of the records in the successful results, in bytes.
 pub fn record_bytes(results: &[PartitionResult]) -> usize {
     let partitions = results.iter().flatten();
     partitions.map(|data| data.records.len()).sum()
@@ -187,6 +187,7 @@ pub struct FetchBudget {
 }
 
 impl FetchBudget {
+    /// A budget of `limit` bytes of records for one fetch response.
     pub fn new(limit: usize) -> Self {
         Self {
             left: limit,
@@ -200,7 +201,8 @@ impl FetchBudget {
         (self.is_first || limit > 0).then_some(limit)
     }
 
-    /// Returns the records if they fit. The first batch of a response may exceed the limit.
+    /// Charges `records` to the budget and returns them, or returns empty bytes if they do not fit. The first records
+    /// of a response are always accepted.
     pub fn accept(&mut self, records: Bytes, partition_max_bytes: i32) -> Bytes {
         if records.is_empty() {
             return records;

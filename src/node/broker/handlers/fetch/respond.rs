@@ -34,7 +34,8 @@ pub fn refused(version: i16, request: &FetchRequest, error: ResponseError) -> Fe
     respond(version, request, results, |_, _| None)
 }
 
-/// Builds the response. `results` has one result per partition, in the order of the request.
+/// Builds a Fetch response from `results`, one per partition in request order. `leader` looks up the current leader of
+/// a partition whose leadership has moved.
 pub fn respond(
     version: i16,
     request: &FetchRequest,

@@ -71,10 +71,11 @@ pub struct PendingProduce {
     pending: Vec<PendingAppend>,
 }
 
-/// Asks the transaction coordinator about the partitions on which a request opens a transaction.
+/// Has the transaction coordinator verify the partitions on which a request opens a transaction (KIP-890). Returns, for
+/// each partition with a transactional batch, the guard for its append or the error that rejects it.
 ///
-/// A producer may begin its next transaction before the last one has all its markers. The request
-/// then waits for a moment, as in Apache Kafka, because the client would repeat it after 100 ms.
+/// A producer may begin its next transaction before the last one has all its markers. The request then waits for a
+/// moment, as in Apache Kafka, because the client would repeat it after 100 ms.
 pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest) -> Guards {
     let until = Instant::now() + BUSY_WAIT;
     loop {
@@ -111,7 +112,8 @@ pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest)
     }
 }
 
-/// Enqueues the appends of a request, in order. A transactional request needs the guards from [`verify`].
+/// Enqueues the appends of a Produce request, in order, and returns a handle to await their results. A transactional
+/// request needs the guards from [`verify`].
 pub fn start(
     cx: &HandlerContext,
     client_id: Option<&str>,

@@ -27,10 +27,10 @@ pub struct Verification {
     pub partitions: Vec<(TopicName, i32)>,
 }
 
-/// Takes the guards of all transactional batches. Also returns the question for the coordinator, if
-/// the transaction is not open yet on some partitions.
+/// Returns the guard (the producer's transaction state, KIP-890) of each transactional batch, and the partitions that
+/// the coordinator must verify. The latter is `None` if no batch opens a transaction on its partition.
 ///
-/// `guard` returns the guard of a producer (its id is the last argument) on a partition.
+/// `guard` looks up a guard by topic, partition and producer id.
 pub fn take_guards(
     request: &ProduceRequest,
     guard: impl Fn(&TopicName, i32, i64) -> Result<TransactionGuard, ResponseError>,
@@ -71,7 +71,7 @@ pub fn take_guards(
     (guards, verification)
 }
 
-/// Rejects the batches for which the coordinator has returned an error.
+/// Replaces the guards of `partitions` with the coordinator's `error`, so that their batches are rejected.
 pub fn reject_unverified(
     guards: &mut Guards,
     partitions: Vec<(TopicName, i32)>,
@@ -82,7 +82,7 @@ pub fn reject_unverified(
     }
 }
 
-/// How the coordinator treats partitions that are not part of the transaction.
+/// Whether, at this Produce version, the coordinator adds partitions to the transaction or only verifies them.
 pub fn partition_check(version: i16) -> PartitionCheck {
     match version {
         ADDS_PARTITIONS.. => PartitionCheck::Add,
@@ -90,8 +90,8 @@ pub fn partition_check(version: i16) -> PartitionCheck {
     }
 }
 
-/// The error for the client after the coordinator's error. Older clients cannot retry some of them
-/// in a Produce response, so they get `NotEnoughReplicas`, after which they keep their metadata.
+/// Maps an error of the transaction coordinator to one for a Produce response of this `version`. Temporary errors that
+/// the client would not retry become `NotEnoughReplicas`, which it retries without refreshing metadata.
 pub fn client_error(version: i16, error: ResponseError) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,

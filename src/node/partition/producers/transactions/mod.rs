@@ -76,6 +76,7 @@ impl Default for ProducerTransaction {
 }
 
 impl ProducerTransaction {
+    /// Appends the producer's transaction state to `out`, as part of the encoded producer table.
     pub fn encode(&self, out: &mut BytesMut) {
         let first_offset = planted_bugs::stored_transaction(self.first_offset);
         out.put_i64(first_offset.unwrap_or(NO_OFFSET));
@@ -105,6 +106,7 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
+    /// Appends the aborted transactions to `out`. Open ones are encoded with their producers.
     pub fn encode(&self, out: &mut BytesMut) {
         out.put_u32(self.aborted.len() as u32);
         for aborted in &self.aborted {

@@ -183,7 +183,7 @@ fn a_producer_with_an_open_transaction_never_expires() {
 }
 
 #[test]
-fn a_table_without_transactions_can_still_be_read() {
+fn a_producer_table_encoded_without_transaction_fields_still_decodes() {
     let mut table = ProducerTable::default();
     table.note(&key(0, 0), 10);
     let mut out = BytesMut::new();

@@ -38,8 +38,8 @@ fn known(kind: &str) -> Parsed<&'static str> {
     })
 }
 
-/// Parses `aggs` of the request body. Fails if an aggregation is invalid, or if there are too many or they
-/// are nested too deeply.
+/// Validates `aggs` of the request body and returns it as JSON for tantivy. Fails if an aggregation is invalid, or if
+/// there are too many or they are nested too deeply.
 pub fn aggregations(value: &Value) -> Parsed<Value> {
     let mut count = 0;
     level(value, 1, &mut count)

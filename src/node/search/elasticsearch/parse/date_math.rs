@@ -289,8 +289,8 @@ fn nanos(fraction: &str) -> Option<u32> {
     plain.then(|| format!("{fraction:0<9}").parse().ok())?
 }
 
-/// Parses a duration such as `500ms`, `2s` or `1m`; `None` for `-1`, which means no limit. Fails if the
-/// number or the unit is missing or invalid.
+/// Parses a duration such as `500ms`, `2s` or `1m`; `None` for `-1`, which means no limit. Fails if the number or the
+/// unit is missing or invalid. `place` names the setting in the error.
 pub fn length(place: &str, text: &str) -> Parsed<Option<Duration>> {
     if text == "-1" {
         return Ok(None);

@@ -71,7 +71,7 @@ pub fn value_of(field: &Field, value: &Value, now_ms: i64) -> Parsed<Scalar> {
     }
 }
 
-/// Fails on null, an array or an object.
+/// Converts a JSON string, number or boolean to a query value. Fails on null, an array or an object.
 pub fn scalar(value: &Value) -> Parsed<Scalar> {
     let number = || value.as_i64().map(Scalar::Integer);
     let fraction = || value.as_f64().map(Scalar::Float);

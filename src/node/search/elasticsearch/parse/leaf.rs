@@ -83,6 +83,7 @@ pub fn words(operator: Option<&str>) -> Parsed<Operator> {
     }
 }
 
+/// A query for the records that have exactly `value` in `field`.
 pub fn one_term(field: &Field, value: Scalar) -> Query {
     Query::Terms {
         field: field.clone(),
@@ -150,7 +151,7 @@ pub fn phrase(body: &Value) -> Parsed<Query> {
     leaf.boosted(phrased(&leaf.field, leaf.text()?, slop)?)
 }
 
-/// Fails if `slop` exceeds `MAX_SLOP`.
+/// Returns a phrase's `slop` (how far its words may move) as a `u32`. Fails if it exceeds `MAX_SLOP`.
 pub fn checked_slop(slop: usize) -> Parsed<u32> {
     if slop > MAX_SLOP {
         return invalid(format!("[slop] must be at most {MAX_SLOP}"));
@@ -236,7 +237,7 @@ fn as_indexed(field: &Field, text: String) -> String {
     }
 }
 
-/// Fails if `text` has more than `MAX_PATTERN` characters.
+/// A query for terms in `field` that start with `text`. Fails if `text` has more than `MAX_PATTERN` characters.
 pub fn prefix(field: &Field, text: String) -> Parsed<Query> {
     check_pattern("prefix", &text)?;
     let prefix = as_indexed(field, text);
@@ -244,7 +245,8 @@ pub fn prefix(field: &Field, text: String) -> Parsed<Query> {
     Ok(Query::Prefix { field, prefix })
 }
 
-/// Fails if `text` has more than `MAX_PATTERN` characters.
+/// A query for terms in `field` that match `text`, a pattern with `*` and `?`. Fails if it has more than `MAX_PATTERN`
+/// characters.
 pub fn wildcard(field: &Field, text: String) -> Parsed<Query> {
     check_pattern("wildcard", &text)?;
     let pattern = as_indexed(field, text);
@@ -252,7 +254,7 @@ pub fn wildcard(field: &Field, text: String) -> Parsed<Query> {
     Ok(Query::Wildcard { field, pattern })
 }
 
-/// Fails if [`checked_regex`] rejects the pattern.
+/// A query for terms in `field` that match the regular expression `text`. Fails if it is invalid or too large.
 pub fn regexp(field: &Field, text: String) -> Parsed<Query> {
     let pattern = checked_regex(text)?;
     let field = field.clone();
@@ -270,7 +272,8 @@ pub fn pattern(
     leaf.boosted(query(&leaf.field, leaf.text()?)?)
 }
 
-/// Fails if a regular expression is invalid, too long, or too large when compiled.
+/// Validates a regular expression and returns it unchanged. Fails if it is invalid, too long, or too large when
+/// compiled.
 pub fn checked_regex(pattern: String) -> Parsed<String> {
     check_pattern("regexp", &pattern)?;
     let compiled = regex::RegexBuilder::new(&pattern)
@@ -325,7 +328,7 @@ pub fn ids(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     boosted(any_of(queries), object)
 }
 
-/// Parses a document id; `None` unless it has the form `PARTITION-OFFSET`.
+/// Parses a document id into (partition, offset). `None` unless it has the form `PARTITION-OFFSET`.
 pub fn record_id(id: &str) -> Option<(u32, i64)> {
     let (partition, offset) = id.split_once('-')?;
     let offset = offset.parse().ok().filter(|offset| *offset >= 0)?;

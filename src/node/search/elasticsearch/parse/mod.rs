@@ -48,7 +48,7 @@ const MAX_CLAUSES: usize = 1024;
 const MAX_PATTERN: usize = 1000;
 
 impl ParseContext {
-    /// `now_ms` is the value of `now` in date math, in ms since the epoch.
+    /// Creates the context for parsing one request. Date math reads `now` as `now_ms`, in ms since the epoch.
     pub fn at(now_ms: i64) -> Self {
         Self { now_ms, clauses: 0 }
     }

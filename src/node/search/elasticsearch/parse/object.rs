@@ -13,7 +13,8 @@ pub struct RequestObject<'a> {
 }
 
 impl<'a> RequestObject<'a> {
-    /// Reads an object. A key that is not in the comma-separated list `known` is an error.
+    /// Wraps a JSON object, which errors call `place`. Fails if `value` is not an object, or has a key that is not in
+    /// the comma-separated list `known`.
     pub fn new(place: &'a str, value: &'a Value, known: &str) -> Parsed<Self> {
         let object = Self::open(place, value)?;
         match object.fields.keys().find(|key| !lists(known, key)) {
@@ -25,7 +26,7 @@ impl<'a> RequestObject<'a> {
         }
     }
 
-    /// Reads an object without a check of its keys. Fails if `value` is not an object.
+    /// Wraps a JSON object with any keys, which errors call `place`. Fails if `value` is not an object.
     pub fn open(place: &'a str, value: &'a Value) -> Parsed<Self> {
         match value {
             Value::Object(fields) => Ok(Self { place, fields }),
@@ -37,7 +38,7 @@ impl<'a> RequestObject<'a> {
         self.fields.iter().map(|(key, value)| (key.as_str(), value))
     }
 
-    /// The only entry; an error if there are none or several.
+    /// The object's only key and its value. Fails if there are no or several keys.
     pub fn single(&self) -> Parsed<(&'a str, &'a Value)> {
         let (place, mut entries) = (self.place, self.entries());
         match (entries.next(), entries.next()) {
@@ -55,35 +56,35 @@ impl<'a> RequestObject<'a> {
         self.fields.get(key).filter(|value| !value.is_null())
     }
 
-    /// Fails if the key is missing or null.
+    /// The value of `key`. Fails if it is missing or null.
     pub fn required(&self, key: &str) -> Parsed<&'a Value> {
         let missing = || ErrorResponse::parsing(format!("[{}] needs [{key}]", self.place));
         self.get(key).ok_or_else(missing)
     }
 
-    /// `None` if the key is missing or null. Fails if the value is not a string.
+    /// The string at `key`. `None` if it is missing or null. Fails on any other type.
     pub fn text(&self, key: &str) -> Parsed<Option<&'a str>> {
         self.as_kind(key, "a string", Value::as_str)
     }
 
-    /// Fails if the key is missing or its value is not a string.
+    /// The string at `key`. Fails if it is missing or not a string.
     pub fn required_text(&self, key: &str) -> Parsed<&'a str> {
         self.required(key)?;
         Ok(self.text(key)?.unwrap_or_default())
     }
 
-    /// `None` if the key is missing or null. Fails if the value is not a non-negative integer.
+    /// The non-negative integer at `key`. `None` if it is missing or null. Fails on any other value.
     pub fn count(&self, key: &str) -> Parsed<Option<usize>> {
         let count = |value: &Value| number_of(value)?.try_into().ok();
         self.as_kind(key, "a whole number from 0", count)
     }
 
-    /// `None` if the key is missing or null. Fails if the value is not a number.
+    /// The number at `key`. `None` if it is missing or null. Fails on any other type.
     pub fn float(&self, key: &str) -> Parsed<Option<f64>> {
         self.as_kind(key, "a number", Value::as_f64)
     }
 
-    /// `None` if the key is missing or null. Fails unless the value is true or false, with or without quotes.
+    /// The boolean at `key`, with or without quotes. `None` if it is missing or null. Fails on any other value.
     pub fn flag(&self, key: &str) -> Parsed<Option<bool>> {
         let flag = |value: &Value| match value {
             Value::Bool(flag) => Some(*flag),

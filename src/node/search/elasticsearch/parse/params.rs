@@ -37,6 +37,7 @@ impl Params {
         Ok(params)
     }
 
+    /// The decoded value of the URL parameter `key`. `None` if it is missing.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(String::as_str)
     }
@@ -52,7 +53,7 @@ impl Params {
         }
     }
 
-    /// `None` if the parameter is missing. Fails if it is not a non-negative integer.
+    /// The parameter `key` as a non-negative integer. `None` if it is missing. Fails on any other value.
     pub fn count(&self, key: &str) -> Parsed<Option<usize>> {
         let count = |text: &str| {
             let wrong = |_| wrong(key, "a whole number from 0", text);
@@ -61,7 +62,7 @@ impl Params {
         self.get(key).map(count).transpose()
     }
 
-    /// A comma-separated list.
+    /// The value of the parameter `key`, split at commas. Empty if it is missing.
     pub fn list(&self, key: &str) -> Vec<String> {
         let list = self.get(key).into_iter().flat_map(|list| list.split(','));
         list.map(str::to_owned).collect()

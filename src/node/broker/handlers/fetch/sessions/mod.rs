@@ -55,8 +55,8 @@ pub struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// `last_id` should be random, so that a client of an earlier process does not continue the
-    /// session of another client. The first session gets the next id.
+    /// An empty session cache whose ids start after `last_id`. That should be random, so that a client of an earlier
+    /// process does not continue the session of another client.
     pub fn new(last_id: i32) -> Self {
         Self {
             sessions: HashMap::new(),
@@ -64,8 +64,8 @@ impl FetchSessions {
         }
     }
 
-    /// Applies a request to its session. Afterwards the request names all partitions of the session.
-    /// Returns `None` if the response belongs to no session. Fails if the session is unknown, its
+    /// Opens, continues or closes the request's fetch session, and adds all partitions of the session to the request.
+    /// Returns the session's id and epoch; `None` for a fetch without a session. Fails if the session is unknown, its
     /// epoch is wrong, or it mixes topic names and ids.
     pub fn begin(
         &mut self,

@@ -47,7 +47,7 @@ impl<'t> Cursor<'t> {
         self.peek().is_none()
     }
 
-    /// Skips `token` if it comes next.
+    /// Skips whitespace, then `token` if it comes next. Returns whether `token` was there.
     pub fn take(&mut self, token: &str) -> bool {
         self.rest = self.rest.trim_start();
         let after = self.rest.strip_prefix(token);
@@ -93,7 +93,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Reads a field name and the colon after it, if they come next.
+    /// Reads `name:` and returns the unescaped field name. `None` if something else comes next.
     pub fn field(&mut self) -> Option<String> {
         self.rest = self.rest.trim_start();
         let length = word_length(self.rest, NAME_ENDS);
@@ -115,15 +115,15 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Reads a phrase such as `"out of memory"~2`. The number is the slop; it is 0 if it is missing. Fails
-    /// without a closing quote, or on an invalid slop.
+    /// Reads a phrase such as `"out of memory"~2` and returns its text and its slop (0 without `~`). Fails without a
+    /// closing quote, or on an invalid slop.
     pub fn phrase(&mut self) -> Parsed<(String, usize)> {
         let text = unescaped(self.delimited('"')?);
         let slop = self.number_after('~', "slop")?;
         Ok((text, slop.unwrap_or(0.0) as usize))
     }
 
-    /// Reads `/.../`. A slash inside is written `\/`. Fails without a closing slash.
+    /// Reads `/.../` and returns the pattern between the slashes, with `\/` unescaped. Fails without a closing slash.
     pub fn regex(&mut self) -> Parsed<String> {
         Ok(self.delimited('/')?.replace("\\/", "/"))
     }
@@ -283,6 +283,7 @@ impl Word<'_> {
         }
     }
 
+    /// Whether the word ends in Lucene's fuzzy operator, as in `word~` or `word~2`.
     pub fn is_fuzzy(&self) -> bool {
         let parts = self.0.rsplit_once('~');
         parts.is_some_and(|(word, distance)| {
@@ -291,7 +292,7 @@ impl Word<'_> {
         })
     }
 
-    /// The text before the `*`, if that is the only wildcard and comes last.
+    /// The unescaped text before a final `*`. `None` unless that `*` is the word's only wildcard.
     pub fn prefix(&self) -> Option<String> {
         let before = self.0.strip_suffix('*')?;
         (self.wildcards() == 1 && !before.ends_with('\\')).then(|| unescaped(before))

@@ -60,11 +60,11 @@ async fn parse_one(word: &str) -> Result<SocketAddr, BootstrapError> {
     resolve(host, port).await.ok_or_else(wrong)
 }
 
-/// Returns the first broker that answers and knows a controller, with its view of the cluster (without
-/// topics). `timeout` applies to each broker.
+/// Returns the first broker that answers and knows a controller, with its view of the cluster (without topics).
+/// `timeout` applies to each broker.
 ///
-/// A broker without a connection to the majority may know no controller. It is returned only if no other
-/// broker soon answers with a controller. Fails if the list is empty or no broker answers.
+/// Falls back to a broker that knows no controller if all others fail or take longer than [`SLOW`]. Fails if the
+/// list is empty or no broker answers.
 pub async fn any(
     bootstrap: &[SocketAddr],
     timeout: Duration,
@@ -100,8 +100,8 @@ async fn view_of(addr: SocketAddr, timeout: Duration) -> Result<(Admin, ClusterV
     within(addr, timeout, asking).await
 }
 
-/// Waits until the brokers that answer list a new topic, for at most [`LISTING_TIMEOUT`]. Apache Kafka
-/// confirms the creation before its brokers know the topic.
+/// Waits up to [`LISTING_TIMEOUT`] until every reachable broker lists `topic` in its metadata. Apache Kafka
+/// confirms a topic's creation before its brokers know the topic.
 pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
     let lacks = |view: ClusterView| {
         view.topic(topic)

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edited_file_is_refused() {
+    fn an_edited_state_file_fails_its_checksum() {
         let text = seal(&vec![1, 2, 3]).unwrap().replace("[1,2,3]", "[1,2,4]");
         assert!(matches!(
             unseal::<Vec<i32>>(&text),

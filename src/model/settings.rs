@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_follow_the_size_of_the_cluster() {
+    fn default_replication_factor_and_min_isr_are_lower_on_a_single_node() {
         let settings = Settings::default();
         assert_eq!(settings.replication_factor(1), 1);
         assert_eq!(settings.replication_factor(9), 3);

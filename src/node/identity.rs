@@ -48,7 +48,8 @@ struct IndexFile {
 }
 
 impl StoredIndex {
-    /// Reads the stored index, or 0 if there is no file. Fails if a file is unreadable or no copy is intact.
+    /// Reads the index from the file `name` in `dir`, or from its backup copy; 0 if neither exists. Fails if a file is
+    /// unreadable or neither is intact.
     pub fn read(dir: &Path, name: &'static str) -> Result<Self, FatalError> {
         let stored: Option<IndexFile> = read_sealed(dir, name)?;
         Ok(Self {

@@ -74,7 +74,7 @@ fn failing() -> MutexGuard<'static, BTreeMap<u64, FailingWork>> {
     FAILING.lock().expect("no holder panics")
 }
 
-/// The retried operations that have been failing long enough to be shown to the user.
+/// The operations that have been failing for at least [`SHOWN_AFTER`], for the `status` command.
 pub fn lasting(node: NodeId, name_of: impl Fn(GroupId) -> String) -> Vec<LastingRetry> {
     let failing = failing();
     let lasting = failing

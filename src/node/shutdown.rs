@@ -5,8 +5,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::error::FatalError;
 
-/// Makes this process die with its parent, where the kernel offers that. Returns an error if the
-/// parent named in the spec has already exited.
+/// Asks the kernel to end this process when its parent exits, on platforms that support it. Does nothing if `parent` is
+/// `None`. Fails if the request fails, or if the process `parent` has already exited.
 pub fn bind_to_parent(parent: Option<u32>) -> Result<(), FatalError> {
     let Some(parent) = parent else { return Ok(()) };
     crate::platform::die_with_parent().map_err(|error| {

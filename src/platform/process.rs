@@ -44,7 +44,7 @@ impl ProcessInfo {
     }
 }
 
-/// The file descriptors of this process. One of them was open only to list the others.
+/// The file descriptors of this process. Includes the one used to read `/dev/fd`, which is closed on return.
 pub fn open_files() -> Vec<std::os::fd::RawFd> {
     let entries = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
     entries

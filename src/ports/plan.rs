@@ -65,13 +65,13 @@ impl From<SearchPortUse> for PortLayout {
 }
 
 impl PortLayout {
-    /// The base of a port that the engine computes itself, as base + node id. `None` if the service's port can be
-    /// chosen.
+    /// The base port that the engine hardcodes for `service`: a node listens on base + node id. `None` if the port
+    /// is configurable.
     pub fn fixed(&self, service: Service) -> Option<u16> {
         Some(*self.engine.file()?.fixed_ports.get(&service)?.get_ref())
     }
 
-    /// Whether the plan uses a port in `self.avoided`. Ports that the engine fixes do not count.
+    /// Whether the plan uses a port of a stopped cluster. Ignores ports that the engine hardcodes.
     pub fn has_avoided_port(&self, plan: &PortPlan) -> bool {
         let mut ports = plan.0.iter().flat_map(NodePorts::services);
         ports.any(|(service, port)| self.fixed(service).is_none() && self.avoided.contains(&port))

@@ -188,7 +188,7 @@ fn concurrent_launchers_get_disjoint_ports() {
 }
 
 #[test]
-fn an_explicit_base_port_is_never_moved() {
+fn acquire_fails_if_the_requested_base_port_is_taken() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
     let base = lease.plan().of(NodeId(1)).kafka;

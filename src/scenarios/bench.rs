@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_per_request_never_batches() {
+    async fn one_per_request_mode_sends_each_record_in_its_own_batch() {
         let (cluster, report) = run(90, BatchingMode::OnePerRequest).await;
         assert_eq!(report.messages, 1000);
         assert!(cluster.batches().iter().all(|records| *records == 1));

@@ -99,8 +99,8 @@ pub async fn metadata_within(
     admin::metadata(loopback(port), Some(topics), within).await
 }
 
-/// Adds the nodes' [`NodePartitionStats`], retries, losses and the partitions without a leader to the status. If a
-/// node does not answer in time, its `load` stays empty.
+/// Queries the running nodes and adds their [`NodePartitionStats`], retries, data losses and leaderless partitions to
+/// `status`. Skips nodes that do not respond in time.
 pub async fn fill_in(status: &mut ClusterStatus) {
     let answers = node_statuses(status).await;
     for answer in &answers {
@@ -159,9 +159,10 @@ pub fn is_listening(port: u16) -> bool {
     }
 }
 
-/// Proves that the brokers of another engine have ended with their commands. A broker in another process
-/// group, such as one in a container, does not get the signal. `exited` returns the nodes whose commands have
-/// exited, with their Kafka ports. Fails if a port is still open after [`CLOSE_TIMEOUT`].
+/// Waits until the Kafka ports that `exited` returns are closed. Fails after [`CLOSE_TIMEOUT`].
+///
+/// A broker of another engine can outlive the command that started it. In a container, for example, it does not get
+/// the signals sent to that command.
 pub async fn wait_until_ports_close(
     cluster: &str,
     exited: impl Fn() -> BTreeMap<NodeId, u16>,

@@ -218,7 +218,7 @@ async fn a_node_that_does_not_stop_is_killed_after_the_grace_period() {
 }
 
 #[tokio::test]
-async fn a_hurried_stop_signals_the_supervisor() {
+async fn a_second_stop_request_signals_a_supervisor_that_has_not_exited() {
     let stage = Stage::new();
     let spawner = Spawner::of(stage.program(IGNORES_CLOSED_STDIN));
     let request = stage.request(AwaitedNodes::None, Duration::from_secs(20));

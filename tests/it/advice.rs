@@ -47,7 +47,7 @@ fn errors_distinguish_down_nodes_from_a_stopped_cluster() {
 }
 
 #[test]
-fn options_that_a_running_cluster_ignores_get_a_hint_that_applies_them() {
+fn up_explains_how_to_apply_options_that_the_running_cluster_ignores() {
     let user = User::new();
     user.up(&[]);
     let wish = ["up", "-d", "--set", "num.partitions=7", "--direct"];
@@ -203,7 +203,7 @@ fn lines_before_an_oversized_line_are_still_produced() {
 }
 
 #[test]
-fn an_unwritable_file_is_reported_before_the_run() {
+fn an_unwritable_junit_path_is_rejected_before_any_scenario_runs() {
     let user = User::new();
     let nowhere = user.path("nowhere/x.xml");
     let words = ["scenario", "all", "--junit", nowhere.to_str().unwrap()];
@@ -213,7 +213,7 @@ fn an_unwritable_file_is_reported_before_the_run() {
 }
 
 #[test]
-fn an_unwritable_report_is_an_error_before_the_run() {
+fn an_unwritable_report_path_is_rejected_before_any_scenario_runs() {
     let user = User::new();
     std::fs::write(user.path("file"), "").unwrap();
     let below_a_file = user.path("file/report");

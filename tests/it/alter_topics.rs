@@ -38,7 +38,7 @@ async fn new_partitions_can_be_used_at_once_and_outlive_a_restart() {
 }
 
 #[tokio::test]
-async fn new_configs_apply_at_once() {
+async fn an_altered_topic_config_applies_to_the_next_produce_request() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;
@@ -78,7 +78,7 @@ async fn limit_messages(cluster: &Cluster, bytes: Option<&'static str>) -> i16 {
 }
 
 #[tokio::test]
-async fn configs_of_all_brokers_apply_to_topics_and_outlive_a_restart() {
+async fn a_cluster_wide_broker_config_applies_to_topics_and_survives_a_restart() {
     let cluster = Cluster::up(Data::Kept).await;
     cluster.create_topic("orders", 1).await;
     let produced = async |expected: Result<i64, String>| {
@@ -104,7 +104,7 @@ async fn configs_of_all_brokers_apply_to_topics_and_outlive_a_restart() {
 }
 
 #[tokio::test]
-async fn two_changes_at_the_same_time_both_take_effect() {
+async fn concurrent_changes_to_two_configs_of_a_topic_both_take_effect() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let [first, second] = [NODES[0], NODES[1]].map(|node| cluster.kafka(node));

@@ -108,7 +108,7 @@ async fn search(addr: SocketAddr) -> Result<serde_json::Value, String> {
 }
 
 #[tokio::test]
-async fn a_replaced_leader_that_still_receives_pings_neither_serves_nor_searches() {
+async fn a_deposed_leader_that_still_receives_pings_is_not_ready_and_reports_failed_shards() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let topic = NewTopic {
         name: "orders".to_owned(),
@@ -232,7 +232,7 @@ async fn a_topic_is_created_while_a_node_is_paused() {
 }
 
 #[tokio::test]
-async fn a_pause_too_short_for_an_election_does_not_block_the_command() {
+async fn the_pause_command_does_not_hang_if_the_leader_resumes_before_an_election() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     goes_on(&cluster, "pause leader --for 150ms").await;
 }

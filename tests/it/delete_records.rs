@@ -86,7 +86,7 @@ async fn all_start_at(cluster: &Cluster, log_start: i64) {
 }
 
 #[tokio::test]
-async fn deleted_records_stay_deleted() {
+async fn the_log_start_offset_set_by_delete_records_survives_failover_and_restarts() {
     let cluster = Cluster::up(Data::Kept).await;
     cluster.create_topic(ORDERS.0, 1).await;
     let leader = cluster.leader(ORDERS.0, ORDERS.1).await;

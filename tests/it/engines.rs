@@ -178,7 +178,7 @@ fn an_engine_startup_failure_reports_its_cause() {
 }
 
 #[test]
-fn an_engine_file_limits_the_nodes_and_names_its_open_ports() {
+fn up_enforces_max_nodes_and_warns_about_the_open_ports_of_an_engine_file() {
     let user = User::new();
     let text = "name = 'one'\nmax_nodes = 1\nopen_ports = ['admin']\ncommand = ['sh', '-c', 'sleep 120 # {admin}']";
     let up = [

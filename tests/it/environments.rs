@@ -107,7 +107,7 @@ fn a_failed_run_keeps_its_logs_and_nothing_else() {
 }
 
 #[test]
-fn run_does_not_replace_a_cluster_that_its_command_stops_and_keeps_logs_on_failure() {
+fn a_stopped_cluster_of_run_cannot_be_restarted_and_keeps_its_logs_only_on_failure() {
     let user = User::new();
     let run = |script: &str| {
         let script = format!(
@@ -217,7 +217,7 @@ fn in_container(user: &User, script: &str) -> Option<String> {
 }
 
 #[test]
-fn a_small_temporary_directory_is_reported() {
+fn run_fails_if_the_temporary_directory_has_too_little_free_space() {
     let script = "mount -t tmpfs -o size=64m none $TMPDIR && chronik-dev run -- true";
     let user = User::new();
     if let Some(said) = in_container(&user, script) {

@@ -36,7 +36,7 @@ fn a_scenario_prints_its_fault_commands_and_reaches_a_verdict() {
 }
 
 #[test]
-fn a_broker_may_lead_again_before_its_kill_command_ends() {
+fn a_scenario_passes_if_the_broker_regains_leadership_before_the_kill_command_exits() {
     // A node leads its partitions again five seconds after its return.
     let said = run(
         &User::new(),

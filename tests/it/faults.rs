@@ -20,7 +20,7 @@ fn active(user: &User) -> Value {
 }
 
 #[test]
-fn heal_ends_one_fault_of_any_kind_or_all() {
+fn heal_ends_the_fault_with_the_given_id_or_all_faults_if_no_id_is_given() {
     let user = User::new();
     user.up(&["--client-links"]);
     for command in [
@@ -79,7 +79,7 @@ fn the_number_of_network_faults_is_limited() {
 }
 
 #[test]
-fn losing_a_disk_needs_consent_and_a_node_that_is_down() {
+fn disk_lose_requires_the_accept_loss_flag_and_a_node_that_is_down() {
     let user = User::new();
     user.up(&[]);
     let data = user.cluster().join("node-2/data");
@@ -94,7 +94,7 @@ fn losing_a_disk_needs_consent_and_a_node_that_is_down() {
 }
 
 #[test]
-fn a_full_disk_ends_with_its_supervisor() {
+fn a_full_disk_fault_does_not_survive_a_cluster_restart() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     assert_eq!(

@@ -80,7 +80,7 @@ fn a_new_cluster_leaves_the_ports_of_a_stopped_one_free() {
 }
 
 #[test]
-fn the_cluster_of_a_test_library_has_random_ports() {
+fn an_ephemeral_cluster_that_runs_until_stdin_closes_avoids_the_default_ports() {
     let user = User::new();
     let mut command = user.command(&["up", "--ephemeral", "--until-stdin-closes", "--json"]);
     command.stdin(std::process::Stdio::piped());
@@ -299,7 +299,7 @@ fn down_all_conflicts_with_the_cluster_flag_but_not_the_environment_variable() {
 }
 
 #[test]
-fn hints_include_cluster_dev_if_the_environment_selects_another_cluster() {
+fn hints_include_the_cluster_flag_if_the_environment_selects_another_cluster() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);

@@ -175,7 +175,7 @@ fn modules_import_lower_layers_only() {
 }
 
 #[test]
-fn imports_go_down_within_each_folder() {
+fn modules_within_a_folder_do_not_import_higher_layers() {
     for (folder, order) in ORDERS {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("src")

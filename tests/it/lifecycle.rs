@@ -371,7 +371,7 @@ fn an_ephemeral_cluster_is_removed_after_its_supervisor_is_killed() {
 }
 
 #[test]
-fn links_are_broken_and_healed() {
+fn net_cut_and_net_slow_are_listed_as_faults_until_net_heal() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["net", "cut", "1..2", "--for", "30s"]);

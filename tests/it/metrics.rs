@@ -165,7 +165,7 @@ async fn the_digest_tells_who_is_silent(cluster: &Cluster, killed: NodeId) {
 }
 
 #[tokio::test]
-async fn both_formats_have_the_same_samples_and_cover_the_dashboard_queries() {
+async fn prometheus_and_openmetrics_formats_list_the_same_metrics_and_cover_the_dashboard() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let mut served = BTreeSet::new();

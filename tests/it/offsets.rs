@@ -86,7 +86,7 @@ async fn commit_for_group(cluster: &Cluster) -> Coordinator {
 }
 
 #[tokio::test]
-async fn offsets_survive_a_kill_although_topics_get_one_replica_by_default() {
+async fn committed_offsets_survive_a_coordinator_kill_with_default_replication_factor_1() {
     let cluster = Cluster::up_with(Data::Ephemeral, &["default.replication.factor=1"]).await;
     let killed = commit_for_group(&cluster).await.node;
     cluster.run(&format!("kill {killed}")).await;

@@ -29,7 +29,7 @@ fn run_takes_nodes_ports_and_settings_as_options_and_as_variables() {
 }
 
 #[test]
-fn scenario_applies_an_option_or_refuses_it() {
+fn a_scenario_applies_options_to_a_new_cluster_and_rejects_conflicts_with_a_running_one() {
     let user = User::new();
     let status = user.up(&["--nodes", "1"]);
     let taken = status["nodes"][0]["ports"]["kafka"].to_string();

@@ -193,7 +193,7 @@ fn scenario_all_fails_with_a_planted_bug() {
 }
 
 #[test]
-fn a_failed_check_before_the_fault_does_not_hide_a_missing_failover() {
+fn a_scenario_still_injects_its_fault_after_a_failed_check_and_reports_both_failures() {
     let set = "bug=passive-followers";
     let output = in_turn(|| User::new().run(&["scenario", "leader-failover", "--set", set]));
     let summary = String::from_utf8_lossy(&output.stdout);

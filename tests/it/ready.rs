@@ -26,7 +26,7 @@ fn up_starts_dead_nodes_and_resumes_paused_ones() {
 }
 
 #[test]
-fn nodes_that_cannot_start_again_are_an_error() {
+fn up_fails_if_a_node_cannot_restart_but_succeeds_with_wait_quorum() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["kill", "1,2"]);

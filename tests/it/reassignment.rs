@@ -239,7 +239,7 @@ async fn a_damaged_replica_recovers_although_its_log_names_former_voters() {
 }
 
 #[tokio::test]
-async fn a_coordinator_works_after_its_partition_has_left_and_returned() {
+async fn a_coordinator_accepts_commits_after_its_partition_is_reassigned_away_and_back() {
     const OFFSETS: &str = "__consumer_offsets";
     let cluster = Cluster::up_with(Data::Ephemeral, &["offsets.topic.num.partitions=1"]).await;
     cluster.create_topic(ORDERS.0, 1).await;

@@ -118,7 +118,7 @@ fn a_sole_replica_keeps_the_records_before_the_damage() {
 }
 
 #[test]
-fn disk_loss_on_a_majority_is_reported_and_accepted_on_request() {
+fn disk_loss_on_a_majority_blocks_startup_until_repair_accepts_the_loss() {
     let user = User::new();
     let up = user.up(&[]);
     user.ok(&["topic", "create", "orders", "--partitions", "1"]);

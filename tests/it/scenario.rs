@@ -116,7 +116,7 @@ fn assert_fails_for(what: &str, envelope: &Value) {
 }
 
 #[test]
-fn a_failover_fails_if_no_commit_is_accepted() {
+fn the_failover_scenario_fails_if_every_offset_commit_is_rejected() {
     let user = User::new();
     user.up(&["--client-links"]);
     user.ok(&["net", "fail", "offset-commit", "UNKNOWN_SERVER_ERROR"]);
@@ -125,7 +125,7 @@ fn a_failover_fails_if_no_commit_is_accepted() {
 }
 
 #[test]
-fn a_failover_fails_if_producers_stall_after_the_node_has_returned() {
+fn the_failover_scenario_fails_if_producers_stall_after_the_node_restarts() {
     let user = User::new();
     user.up(&["--client-links"]);
     let words = [
@@ -213,17 +213,17 @@ fn is_killed_in(scenario: &str, step: &str, fault: &str) {
 }
 
 #[test]
-fn a_scenario_killed_while_a_node_is_paused_leaves_nothing() {
+fn a_scenario_killed_while_a_node_is_paused_leaves_no_processes_or_files() {
     is_killed_in("pause-leader", "load while it is paused", "pause");
 }
 
 #[test]
-fn a_scenario_killed_while_links_are_cut_leaves_nothing() {
+fn a_scenario_killed_while_links_are_cut_leaves_no_processes_or_files() {
     is_killed_in("network-partition", "load on the majority", "partition");
 }
 
 #[test]
-fn a_scenario_killed_while_nodes_are_down_leaves_nothing() {
+fn a_scenario_killed_while_nodes_are_down_leaves_no_processes_or_files() {
     is_killed_in("quorum-loss", "writing without a quorum", "kill");
 }
 

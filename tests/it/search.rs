@@ -231,7 +231,7 @@ async fn told_by_one_node(addr: SocketAddr) {
 }
 
 #[tokio::test]
-async fn a_new_document_is_mapped_at_once_and_returned_unchanged() {
+async fn search_adds_new_fields_to_the_mapping_at_once_and_returns_the_document_unchanged() {
     let cluster = orders().await;
     all_found(cluster.search(NODES[0])).await;
     let own = r#"{"z": -943305.0469559873, "a": 123456789012345678901234567890, "n": 1.0}"#;

@@ -159,7 +159,7 @@ impl Again {
 }
 
 #[tokio::test]
-async fn a_former_leader_uses_its_splits_again() {
+async fn a_reelected_leader_reuses_its_search_index_files() {
     let cluster = logs().await;
     let again = in_between(&cluster, |_| {}).await;
     assert_eq!(again.said_to_be_bad(), 0, "{}", again.said);
@@ -169,7 +169,7 @@ async fn a_former_leader_uses_its_splits_again() {
 }
 
 #[tokio::test]
-async fn damaged_splits_are_built_again() {
+async fn damaged_search_index_files_are_rebuilt() {
     let cluster = logs().await;
     let again = in_between(&cluster, |data| {
         let found: Vec<PathBuf> = splits(data).into_keys().collect();

@@ -77,7 +77,7 @@ async fn a_deleted_topic_accepts_no_record_behind_a_cut_or_reset_link() {
 }
 
 #[tokio::test]
-async fn a_stale_node_rejects_produce_once_a_repeated_deletion_returns_unknown_topic() {
+async fn a_node_with_stale_metadata_rejects_produce_once_a_retry_confirms_the_topic_deletion() {
     let stale = StaleNode::after("cut").await;
     stale.delete_within(Duration::ZERO).await;
     assert_eq!(stale.delete_within(SOON).await, UNKNOWN_TOPIC);

@@ -305,7 +305,7 @@ async fn a_transaction_commits_on_a_new_topic_while_one_link_is_cut() {
 }
 
 #[tokio::test]
-async fn committed_transactions_are_complete() {
+async fn transactions_are_atomic_across_aborts_fencing_coordinator_failover_and_restarts() {
     let cluster = Cluster::up(Data::Kept).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     let mut first = Producer::start(&cluster).await;

@@ -186,7 +186,7 @@ async fn a_valid_history_passes() {
 }
 
 #[tokio::test]
-async fn a_lost_record_fails_with_its_evidence() {
+async fn verify_fails_a_history_with_a_lost_record_and_prints_the_evidence() {
     let ran = verify(&stored(RECORDS - 1)).await;
     assert_eq!(ran.code, Some(1), "{ran}");
     assert_eq!(ran.envelope["status"], "error", "{ran}");
@@ -253,7 +253,7 @@ async fn a_truncated_history_reports_no_violation() {
 }
 
 #[tokio::test]
-async fn a_bad_file_is_reported_with_its_line() {
+async fn verify_rejects_an_invalid_or_missing_history_file_with_the_reason() {
     let file = String::from_utf8(stored(RECORDS)).unwrap();
     let cases = [
         (file[..file.len() - 10].to_owned(), "is incomplete"),

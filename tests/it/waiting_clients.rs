@@ -94,7 +94,7 @@ async fn a_fetch_that_waits_for_several_appends_gets_all_their_records() {
 }
 
 #[tokio::test]
-async fn a_relay_holds_one_mebibyte_of_records_for_a_client() {
+async fn a_relay_limits_a_fetch_response_to_one_mebibyte_of_records() {
     let user = User::new();
     let status = user.up(&["--nodes", "1", "--client-links"]);
     user.data(&["topic", "create", "orders", "--partitions", "1"]);

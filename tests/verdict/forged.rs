@@ -279,7 +279,7 @@ fn missing_final_offsets_are_inconclusive() {
 }
 
 #[test]
-fn a_missing_expectation_is_inconclusive() {
+fn a_history_that_lacks_an_expectation_of_its_scenario_is_inconclusive() {
     for scenario in ["clean-startup", "leader-failover", "metadata-persistence"] {
         is_inconclusive(scenario, "expectations", |history| {
             drop(history.expectations.pop());
@@ -325,7 +325,7 @@ fn missing_transaction_reads_or_searches_are_inconclusive() {
 }
 
 #[test]
-fn a_missing_kind_of_client_is_inconclusive() {
+fn a_failover_history_without_a_client_that_commits_offsets_is_inconclusive() {
     is_inconclusive("leader-failover", "has no group commits", |history| {
         history
             .spans
@@ -334,7 +334,7 @@ fn a_missing_kind_of_client_is_inconclusive() {
 }
 
 #[test]
-fn a_history_from_before_the_check_of_progress_is_inconclusive() {
+fn an_old_history_without_data_on_client_progress_is_inconclusive() {
     is_inconclusive("leader-failover", "clients are served", |history| {
         history.header.limits = None;
         history.spans.clear();
@@ -343,7 +343,7 @@ fn a_history_from_before_the_check_of_progress_is_inconclusive() {
 
 /// A lower high watermark is legal while an ack is under way, so the last poll has to follow the load.
 #[test]
-fn the_last_poll_of_the_high_watermark_must_cover_the_last_ack() {
+fn a_final_high_watermark_that_excludes_the_last_acked_record_is_a_violation() {
     fails("leader-failover", Invariant::HighWatermark, |history| {
         let is_consumer = |span: &&ClientSpan| matches!(span.client, LoadClient::Consumer(_));
         let consumer_ended = history.spans.iter().find(is_consumer).unwrap().ended;

@@ -85,7 +85,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     Ok(outcome.with_warnings(warnings))
 }
 
-/// Runs the benchmark of `bench` without options. Fails if its topic cannot be set up.
+/// Runs the benchmark with the default options of `bench`. Fails if its topic cannot be set up.
 pub async fn with_defaults(printer: &Printer, target: &Target) -> Result<BenchReport, Failure> {
     let args: Result<Args, _> = clap::Parser::try_parse_from(["bench"]);
     let args = args.map_err(|error| Failure::usage(error.to_string()))?;

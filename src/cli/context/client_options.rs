@@ -46,8 +46,8 @@ enum ContainerAddress {
 }
 
 impl Timing {
-    /// The `--set` value that gives the nodes Kafka's timing. `None` for an external engine, which keeps its
-    /// own timing; prints a warning unless that engine is Kafka.
+    /// The `--set` value that gives the nodes Kafka's timing. `None` for an external engine. For an external engine
+    /// other than Kafka, also warns that `--like` has no effect.
     pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
         if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {
@@ -77,9 +77,10 @@ fn host(text: &str) -> Result<String, &'static str> {
         .ok_or("expected a host name without a port")
 }
 
-/// The interface on which containers reach this machine, and its address. On other systems than Linux,
-/// containers run in a virtual machine that forwards to the loopback address. `None` if no known bridge has
-/// an IPv4 address.
+/// The name and address of the network interface on which containers reach this machine.
+///
+/// On Linux, it is the container bridge; `None` if no known bridge has an IPv4 address. Elsewhere it is loopback,
+/// because the containers' virtual machine forwards to it.
 pub fn container_bridge() -> Option<(String, Ipv4Addr)> {
     if !crate::platform::HAS_CONTAINER_BRIDGE {
         return Some((String::from("loopback"), Ipv4Addr::LOCALHOST));
@@ -96,8 +97,8 @@ pub fn container_bridge() -> Option<(String, Ipv4Addr)> {
 }
 
 impl ClientArgs {
-    /// The listener for containers; `None` without `--listen-containers`. Fails if it needs a bridge and none
-    /// exists.
+    /// The listener for clients in containers; `None` without `--listen-containers`. Fails if the option names no
+    /// address and this machine has no container bridge.
     pub fn containers(&self) -> Result<Option<ClientListener>, Failure> {
         let mut listener = match self.listen_containers {
             None => return Ok(None),

@@ -53,9 +53,9 @@ impl ClusterOptions {
         })
     }
 
-    /// Fails if an option asks for something that an existing cluster does not have. `spec` is `None`
-    /// for a cluster of which only addresses are known.
-    pub fn refuse_unmet(&self, spec: Option<&ClusterSpec>) -> Result<(), Failure> {
+    /// Fails if `--nodes`, `--port-base` or `--set` differs from the running cluster's `spec`. If the spec is
+    /// unknown (`None`), any of these options is an error.
+    pub fn check_against(&self, spec: Option<&ClusterSpec>) -> Result<(), Failure> {
         let has_settings = |spec: &ClusterSpec| {
             let asked = self.settings(&spec.engine, None);
             asked.is_ok_and(|asked| asked.missing_in(&spec.settings).next().is_none())

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn millis_keep_microseconds() {
+    fn converting_to_milliseconds_keeps_the_fraction() {
         assert!((millis(Duration::from_micros(1500)) - 1.5).abs() < 1e-9);
     }
 

@@ -62,8 +62,8 @@ pub fn reached(status: &ClusterStatus) -> Outcome {
     Outcome::new(render::to_json(status)).with_text(ready_line(status))
 }
 
-/// Formats the `READY cluster=... nodes=...` line, a stable interface for scripts. It counts the ready nodes,
-/// and begins with STARTED if they are not a majority, which `--wait none` allows.
+/// Formats the `READY cluster=... nodes=...` line, a stable interface for scripts. `nodes` counts the ready nodes.
+/// If no majority is ready, as is possible with `--wait none`, the line begins with STARTED instead.
 pub fn ready_line(status: &ClusterStatus) -> String {
     let has_majority = status.ready_nodes() * 2 > status.nodes.len();
     // Another engine may have a leader that it does not show.

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_soft_limit_is_raised_and_the_hard_one_stays() {
+    fn raising_the_soft_open_file_limit_leaves_the_hard_limit_unchanged() {
         let before = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
         raise_limit();
         let after = getrlimit(Resource::RLIMIT_NOFILE).unwrap();

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn port_conflict_hints_depend_on_the_clusters_involved() {
+    fn port_conflict_hints_suggest_other_ports_or_stopping_the_cluster_that_holds_the_port() {
         let conflict = |user: Option<&str>, stored: Option<&str>| PortConflict {
             taken: PortTaken {
                 port: 9092,

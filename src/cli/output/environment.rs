@@ -30,8 +30,8 @@ pub fn dumb_terminal() -> bool {
     set("TERM").is_some_and(|value| value == "dumb")
 }
 
-/// Parent directory of this user's clusters: `XDG_DATA_HOME` or `~/.local/share`. Without a home
-/// that can be written, as in a container with an arbitrary user id, it is below [`temp_dir`].
+/// Parent directory of this user's clusters: `XDG_DATA_HOME` or `~/.local/share`. Falls back to a directory in
+/// [`temp_dir`] if there is no writable home, as in a container with an arbitrary user id.
 pub fn data_home() -> PathBuf {
     if let Some(chosen) = absolute("XDG_DATA_HOME") {
         return chosen;
@@ -68,7 +68,7 @@ pub fn default_cluster() -> String {
     set("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
 }
 
-/// Whether this process descends from the `run` command that has created this cluster.
+/// Whether `cluster` was created by a `chronik-dev run` that is an ancestor of this process.
 pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
     set(RUN_CLUSTERS).is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
 }
@@ -127,7 +127,7 @@ pub fn settings() -> String {
     set("CHRONIK_SET").unwrap_or_default()
 }
 
-/// Makes a command ignore the variables that are empty, as CI templates often leave them.
+/// Makes clap treat empty environment variables as unset. CI templates often leave variables empty.
 #[expect(clippy::disallowed_methods, reason = "this is the one file that reads")]
 pub fn without_empty_variables(command: clap::Command) -> clap::Command {
     let is_empty = |name| std::env::var_os(name).is_some_and(|value| value.is_empty());

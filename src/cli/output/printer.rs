@@ -83,7 +83,7 @@ impl Printer {
         }
     }
 
-    /// Returns `text`, prefixed with the current time unless stderr is a terminal that supports control codes.
+    /// Prefixes `text` with a timestamp. Returns it unchanged if stderr is a terminal that supports control codes.
     pub fn event_line(&self, text: &str) -> String {
         if self.stderr.live() {
             return text.to_owned();

@@ -72,8 +72,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects without sending a request. Requests get the highest versions of this client. Fails if the
-    /// connection is refused or times out.
+    /// Connects without negotiating API versions: requests use the highest version that this client supports. Fails
+    /// if the connection is refused or times out.
     pub async fn connect(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let connecting = async {
             let stream = TcpStream::connect(addr).await;
@@ -83,11 +83,11 @@ impl Connection {
         Ok(Self::over(addr, within(addr, timeout, connecting).await?))
     }
 
-    /// Connects and negotiates the API versions (KIP-35), as every Kafka client does. A node accepts only
-    /// small requests until it has received a valid one.
+    /// Connects and negotiates the API versions (KIP-35), as every Kafka client does. This also lifts the size
+    /// limit that a node applies until the first valid request.
     ///
-    /// Fails if the broker is unreachable or a step exceeds `timeout`. A broker that fails the check of its
-    /// [`BrokerProfile`] counts as one that refuses connections.
+    /// Fails if the broker is unreachable or a step exceeds `timeout`. Also fails, with a connect error, if the
+    /// [`BrokerProfile`] for `addr` expects another cluster id.
     pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let (mut connection, profile) =
             (Self::connect(addr, timeout).await?, BrokerProfile::of(addr));

@@ -217,7 +217,7 @@ async fn a_request_gets_the_highest_version_that_the_broker_and_its_profile_allo
 }
 
 #[tokio::test]
-async fn a_connection_that_ends_inside_a_response_is_closed_not_invalid() {
+async fn eof_in_the_middle_of_a_response_is_reported_as_a_closed_connection() {
     let (client, mut broker) = pair().await;
     let waiting = client.send(ask()).await.unwrap();
     let (_, _, correlation) = request(&mut broker).await;
@@ -246,7 +246,7 @@ impl ResponseObserver for NoObservation {
 }
 
 #[tokio::test]
-async fn an_observed_connection_sends_only_the_apis_that_the_broker_offers() {
+async fn a_connection_with_an_observer_rejects_apis_that_the_broker_does_not_advertise() {
     let (mut client, _broker) = pair().await;
     client.observer = Some(Arc::new(NoObservation));
     let refused = client.try_send(DeleteTopicsRequest::default()).unwrap_err();

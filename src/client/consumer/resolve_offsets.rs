@@ -10,8 +10,8 @@ use crate::client::error::CallError;
 use crate::model::NodeId;
 
 impl Consumer {
-    /// Finds the start and end offsets of all partitions. Retries with fresh metadata for up to
-    /// `place_within`. Fails after that time, or on an error that is not retriable.
+    /// Finds the start and end offsets of all partitions, and retries with fresh metadata. Fails on an error that
+    /// is not retriable, or once the lookup timeout (`ConsumerSettings::place_within`) has passed.
     pub async fn find_offsets(&mut self) -> Result<(), ConsumeError> {
         let mut admins: BTreeMap<NodeId, Admin> = BTreeMap::new();
         let give_up = Instant::now() + self.settings.place_within;

@@ -45,8 +45,8 @@ pub fn subscription_with(topic: &str, owned: &[u32]) -> Bytes {
     bytes.freeze()
 }
 
-/// The owned partitions of a topic in the subscription of a cooperative member. Fails if the message is
-/// truncated or has an invalid length.
+/// Decodes a cooperative member's subscription and returns the partitions of `topic` that it owns. Fails if the
+/// message is truncated or has an invalid length.
 pub fn owned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
     take_topics(&mut bytes)?;
     take_partitions(&mut bytes, topic, MalformedMessage("a subscription"))
@@ -158,8 +158,8 @@ pub fn range(
     shares
 }
 
-/// Takes the partitions that `owner` still owns from the shares of all other members. They get them in the next
-/// rebalance, which the owner starts when it has released them (KIP-429).
+/// Removes the partitions in `kept`, which `owner` still owns, from the other members' assignments. Once the owner
+/// has revoked them, it starts another rebalance that reassigns them (KIP-429).
 pub fn withhold(
     shares: &mut BTreeMap<String, MemberAssignment>,
     owner: &str,
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_larger_than_the_message_is_malformed() {
+    fn decoding_rejects_a_length_prefix_that_does_not_fit_the_message() {
         let lying = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
         assert_eq!(
             subscribed(lying.clone()),

@@ -143,7 +143,7 @@ impl Member {
         &self.who
     }
 
-    /// The membership for the next [`Self::find`]: a new one if the group has removed this member.
+    /// The membership to reconnect with: the current one, or a new one if the group has removed this member.
     pub fn next_membership(&self) -> Membership {
         if self.expelled {
             self.who.renewed()
@@ -256,7 +256,7 @@ impl Member {
         self.check(code)
     }
 
-    /// Sends this member's heartbeat with any member id, and returns the error code. Fails only if no valid
+    /// Sends a heartbeat with `id` in place of this member's id, and returns the error code. Fails only if no valid
     /// response arrives.
     pub async fn heartbeat_as(&self, id: &str) -> Result<i16, MembershipError> {
         let request = HeartbeatRequest::default()

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_of_another_topic_are_not_accepted() {
+    fn offset_fetch_and_commit_results_are_read_only_from_the_requested_topic() {
         let topic = OffsetFetchResponseTopic::default().with_name(topic_name("a"));
         let fetched = OffsetFetchResponse::default().with_topics(vec![topic]);
         assert!(committed(&fetched, "a").is_ok() && committed(&fetched, "b").is_err());

@@ -62,7 +62,7 @@ impl Brokers {
         }
     }
 
-    /// Returns the next broker in turn, if possible one that has not failed recently.
+    /// Picks a broker round-robin, preferring those that have not failed in the last second.
     pub fn next_to_ask(&mut self, now: Instant) -> SocketAddr {
         let trusted = |(_, failed): &(SocketAddr, Option<Instant>)| {
             failed.is_none_or(|at| now.duration_since(at) > SUSPICION)
@@ -80,7 +80,7 @@ impl Brokers {
         all
     }
 
-    /// Records a failure of the broker, so that [`Self::next_to_ask`] prefers the others for a while.
+    /// Records a failure of the broker, so that [`Self::next_to_ask`] prefers other brokers for one second.
     pub fn suspect(&mut self, broker: NodeId, now: Instant) {
         if let Some(addr) = self.known.get(&broker).map(|known| known.addr) {
             self.suspect_addr(addr, now);

@@ -19,7 +19,7 @@ type ConnectionId = (NodeId, u64);
 
 impl Producer {
     /// Handles the response to a Produce request, or the failure of its connection.
-    pub fn landed(&mut self, landed: ProduceResult) {
+    pub fn handle_produce_result(&mut self, landed: ProduceResult) {
         let flight = (landed.broker, landed.generation);
         match landed.answer {
             Ok(answer) => self.answered(flight, &landed.batch_refs, &answer),
@@ -158,7 +158,8 @@ impl Producer {
         }
     }
 
-    /// Gives up batches that are too old and whose leader is unknown.
+    /// Fails the expired batches of partitions without a known leader. A batch expires after the delivery timeout
+    /// (`give_up_after`) or the request timeout (`attempt_timeout`), whichever is longer.
     pub fn expire(&mut self, now: Instant) {
         // Even if `give_up_after` is zero, a batch may wait for a leader for `attempt_timeout`.
         let max_age = self

@@ -298,7 +298,7 @@ impl Producer {
 
     fn take_in(&mut self, done: WorkOutcome) {
         match done {
-            WorkOutcome::Completed(landed) => self.landed(landed),
+            WorkOutcome::Completed(landed) => self.handle_produce_result(landed),
             WorkOutcome::Dialed {
                 broker,
                 generation,

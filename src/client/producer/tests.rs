@@ -111,7 +111,7 @@ async fn queued_records_form_one_batch_per_partition() {
 }
 
 #[tokio::test]
-async fn one_per_request_sends_each_record_alone() {
+async fn one_per_request_batching_sends_each_record_in_its_own_batch() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 2);
     let mut producer = open(&cluster, |s| s.batching = BatchingMode::OnePerRequest).await;

@@ -199,7 +199,7 @@ impl ConfigKey {
         }
     }
 
-    /// Fails if this config does not allow `value`. The error lists the allowed values, and if only one, says why.
+    /// Fails if `value` is not allowed. The error lists the allowed values, with the reason if there is only one.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         if self.takes.accepts(value) {
             return Ok(());
@@ -343,8 +343,7 @@ impl ConfigLayers<'_> {
         topic.into_iter().chain(dynamic).chain([setting]).collect()
     }
 
-    /// The values that `DescribeConfigs` lists as synonyms: all of them, except a default that no
-    /// broker config has.
+    /// The synonyms for `DescribeConfigs`. A topic's list includes the default only if the broker config has one.
     pub fn synonyms(&self, key: &ConfigKey) -> Vec<ConfigValue> {
         let mut values = self.values(key);
         let has_default = self.topic.is_none() || key.has_broker_default;
@@ -474,8 +473,7 @@ impl<'a> TopicConfigs<'a> {
         self.number("retention.bytes", self.settings.retention_bytes())
     }
 
-    /// Number of replicas that must have a record before it is acked with acks=all: at most all of
-    /// them. A topic without this config uses the cluster's setting.
+    /// The topic's `min.insync.replicas`, capped at `replicas`. Defaults to the cluster's setting.
     pub fn min_insync_replicas(&self, replicas: usize) -> usize {
         let default = self.settings.min_insync_replicas(replicas);
         self.number("min.insync.replicas", default).min(replicas)

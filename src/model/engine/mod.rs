@@ -82,7 +82,7 @@ impl Engine {
             .is_none_or(|file| file.capabilities.contains(&capability))
     }
 
-    /// Whether the nodes run this program. To ask what they can do, use [`Self::has`].
+    /// Whether this is our own broker rather than an external one. To check for a feature, use [`Self::has`].
     pub fn is_own(&self) -> bool {
         matches!(self, Self::Own)
     }
@@ -120,7 +120,7 @@ impl Engine {
         self.file().map_or(STOP_GRACE, |file| file.limits.down)
     }
 
-    /// The request timeout: `own` for our own nodes; for an external engine, the larger of `own` and its limit.
+    /// The timeout for client requests: `own`, or an external engine's request timeout if that is longer.
     pub fn request_timeout(&self, own: Duration) -> Duration {
         self.file().map_or(own, |file| file.limits.request.max(own))
     }
@@ -130,7 +130,7 @@ impl Engine {
         READY_TIMEOUT.max(self.progress_within())
     }
 
-    /// The longest time for which a client may go unserved. `own` is the limit for our own nodes.
+    /// The longest outage that a client may see. An external engine sets this in its file; our own nodes use `own`.
     pub fn outage(&self, own: Duration) -> Duration {
         self.file().map_or(own, |file| file.limits.outage)
     }

@@ -78,7 +78,7 @@ impl FrameHandler for Dispatcher {
         match frame::decode_request(frame) {
             Ok(request) => Ok(task.begin(request, order)),
             Err(FrameError::UnsupportedVersion(head)) if is_api_versions(head) => {
-                Ok(async move { task.too_new(head) }.boxed())
+                Ok(async move { task.unsupported_version(head) }.boxed())
             }
             Err(error) => Err(CloseReason::Rejected(describe(&error))),
         }
@@ -229,12 +229,12 @@ impl RequestTask {
     }
 
     /// Response to ApiVersions at an unsupported version (KIP-511).
-    fn too_new(&self, head: RequestHead) -> Reply {
+    fn unsupported_version(&self, head: RequestHead) -> Reply {
         let head = RequestHead {
             api_version: 0,
             ..head
         };
-        let response = api_versions::too_new();
+        let response = api_versions::unsupported_version();
         self.respond(head, &ResponseKind::ApiVersions(response), None)
     }
 

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_latency_falls_into_its_bucket() {
+    fn api_stats_count_each_latency_in_the_matching_histogram_bucket() {
         let stats = BrokerStats::default();
         let api = stats.api(3).unwrap();
         api.record(Duration::from_micros(100));

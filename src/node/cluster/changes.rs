@@ -28,10 +28,10 @@ use crate::node::raft::{ApplyResult, WriteError};
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Creates topics and returns the metadata of each, once its partitions have leaders that every live node knows. A
-    /// topic fails if its creation is rejected, or with `RequestTimedOut` if it is not ready after `timeout`.
+    /// Creates topics and returns the metadata of each, once every live node knows its partition leaders.
+    /// A topic fails if its creation is rejected, or with `RequestTimedOut` if it is not ready after `timeout`.
     ///
-    /// Waits first until no deleted topic of the same name takes records, which would be lost.
+    /// If a topic of the same name was just deleted, first waits until it rejects writes. They would be lost.
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,

@@ -66,7 +66,8 @@ impl Cluster {
         Some(*node)
     }
 
-    /// The result of `work`. `None` if it fails, or as soon as `node` is out of reach.
+    /// Awaits `work` and returns its value, or `None` if it fails. Cancels it and returns `None` as soon as `node` is
+    /// unreachable.
     pub(super) async fn while_reaching<T, E>(
         &self,
         node: NodeId,

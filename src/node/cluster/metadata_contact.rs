@@ -84,8 +84,8 @@ fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Waits until the recently deleted topics that `is_wanted` selects can no longer commit records, for at most
-    /// [`defaults::FENCING_TIMEOUT`]. Until then, a majority of their voters may not have applied the deletion.
+    /// Waits until the recently deleted topics that match `is_wanted` can no longer commit records. They can while a
+    /// majority of their voters has not applied the deletion. Waits at most [`defaults::FENCING_TIMEOUT`].
     pub async fn wait_until_closed(&self, is_wanted: impl Fn(&TopicImage) -> bool) {
         let image = self.image();
         for deleted in &image.recently_deleted {
@@ -151,8 +151,8 @@ impl Cluster {
             .is_some()
     }
 
-    /// Waits until this node has applied all committed metadata, using a read index that a peer gets from the leader.
-    /// Returns whether that succeeded. A fenced node stays fenced, because it still gets no changes.
+    /// Like [`Self::confirm_metadata`], but gets the leader's read index through a peer. Returns whether it succeeded.
+    /// Does not unfence this node, because the metadata leader still cannot replicate to it.
     pub async fn confirm_metadata_through_peer(&self) -> bool {
         let last_known = self.context.leaders.get(GroupId::METADATA);
         let Some(peer) = last_known.and_then(|info| self.peer_reaching(info.leader?)) else {

@@ -203,9 +203,9 @@ impl Cluster {
         leader.filter(|_| self.reaches_most_nodes())
     }
 
-    /// The leader of a partition in responses to clients. A leader that this node considers down is
-    /// included if another node receives its pings, or if this node reaches no majority and so
-    /// cannot know whether the leader is up. A fenced node does not name itself.
+    /// The partition leader to report to clients. Differs from [`Self::leadership`] in two cases:
+    /// - A fenced node does not report itself as the leader.
+    /// - An unreachable leader is still reported if a peer gets its pings, or if this node reaches no majority.
     pub fn advertised_leadership(&self, group: GroupId) -> Leadership {
         let known = self.leadership(group);
         let last = self.context.leaders.get(group).and_then(|info| info.leader);

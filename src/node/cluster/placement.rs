@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn first_replicas_rotate_and_the_others_follow_around_the_ring() {
+    fn the_placer_assigns_leaders_round_robin_and_followers_to_the_next_nodes() {
         let mut three = placer(&[1, 2, 3], &[1, 2, 3]);
         let expected = [ids(&[1, 2, 3]), ids(&[2, 3, 1]), ids(&[3, 1, 2])];
         assert_eq!(placed(&mut three, 3, 3), expected);

@@ -40,14 +40,14 @@ impl Cluster {
         let no_leader = ResponseError::NotLeaderOrFollower;
         let leader = self.controller().ok_or(no_leader)?;
         if leader == self.spec.node {
-            return self.led_quorum().ok_or(no_leader);
+            return self.quorum_if_leader().ok_or(no_leader);
         }
         let state = self.links.ask(leader, &DescribeQuorum, TIMEOUT).await;
         state.map_err(|_| no_leader)
     }
 
     /// The metadata group's term, high watermark and voter progress. `None` if this node does not lead that group.
-    pub fn led_quorum(&self) -> Option<QuorumState> {
+    pub fn quorum_if_leader(&self) -> Option<QuorumState> {
         let group = self.groups.get(GroupId::METADATA)?;
         let status = group.status();
         if !status.leads {

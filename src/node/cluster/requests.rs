@@ -89,8 +89,9 @@ impl PeerCall for TopicUpdate {
     type Response = ();
 }
 
-/// Handles a peer's request and returns the encoded response. Fails while `cluster` is `None` (the node is starting),
-/// if the request is malformed or cannot be forwarded, or if this node lacks the leadership or metadata for it.
+/// Handles a peer's request and returns the encoded response. `cluster` is `None` while the node starts, and all
+/// requests fail then. Also fails if the request is malformed, cannot be forwarded, needs newer metadata, or must go to
+/// the metadata leader.
 pub async fn handle_request(
     cluster: Option<Cluster>,
     from: NodeId,
@@ -105,7 +106,7 @@ pub async fn handle_request(
         }
         PeerMethod::Await => {
             let is_known = cluster
-                .update_known(&decode(&payload)?, AWAIT_TIMEOUT)
+                .await_update_here(&decode(&payload)?, AWAIT_TIMEOUT)
                 .await;
             if !is_known {
                 return Err(PeerError::OldMetadata);
@@ -126,7 +127,7 @@ pub async fn handle_request(
             frame.ok_or(PeerError::NotForwarded)?
         }
         PeerMethod::Quorum => {
-            let quorum = cluster.led_quorum();
+            let quorum = cluster.quorum_if_leader();
             response::<DescribeQuorum>(&quorum.ok_or(PeerError::NotLeader(GroupId::METADATA))?)
         }
         PeerMethod::Elect => {

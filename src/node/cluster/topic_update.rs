@@ -36,7 +36,7 @@ impl Cluster {
         let others = self.live_nodes().into_iter().filter(|node| *node != me);
         let timeout = deadline.saturating_duration_since(Instant::now());
         let others = join_all(others.map(|node| self.update_known_by(node, update, timeout)));
-        let (here, there) = tokio::join!(self.update_known(update, timeout), others);
+        let (here, there) = tokio::join!(self.await_update_here(update, timeout), others);
         if here && there.into_iter().all(|known| known) {
             return Ok(());
         }
@@ -58,7 +58,7 @@ impl Cluster {
 
     /// Waits until this node has applied a topic change and knows the leaders of its new partitions. Returns `false`
     /// after `timeout` or at shutdown.
-    pub async fn update_known(&self, update: &TopicUpdate, timeout: Duration) -> bool {
+    pub async fn await_update_here(&self, update: &TopicUpdate, timeout: Duration) -> bool {
         let mut leaders = self.watch_leaders();
         let mut image = self.watch_image();
         let mut peers = self.context.peers.clone();

@@ -69,7 +69,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
         self.tasks.wait().await;
     }
 
-    /// Waits until a coordinator has loaded its log or has ended an append. Only one task may wait.
+    /// Waits until any coordinator finishes loading its log or appending to it. Only one task may wait at a time.
     pub async fn applied(&self) {
         self.applied.notified().await;
     }

@@ -72,9 +72,8 @@ impl Announcer {
         }
     }
 
-    /// Announces this node as the leader of the metadata group, or announces that it no longer
-    /// leads. A leader is announced once the first entry of its term is committed. `noop_term` is
-    /// the last term whose first entry is committed.
+    /// Announces this node as the metadata leader if it leads and has committed the first entry of its term. Otherwise
+    /// withdraws its announcement, if any. `noop_term` is the last term whose first entry is committed.
     pub fn update_metadata_leader(&mut self, noop_term: u64, peers: &PeerTable) {
         let status = self.group.status();
         if !status.leads || noop_term != status.term {

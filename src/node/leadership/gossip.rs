@@ -39,7 +39,8 @@ impl GossipSender {
         self.send_to_all(&GossipMessage::Leaders(self.leaders.own(self.boot)));
     }
 
-    /// Passes the announcements of other leaders on to the peers that receive nothing from them.
+    /// Relays leader announcements around broken links: if peer A receives no pings from peer B, sends B's
+    /// announcements to A.
     pub fn forward_announcements(&self) {
         let table = self.links.peers().borrow().clone();
         let alive = table.peers.iter().filter(|(_, peer)| peer.alive);
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_announces_a_stale_term_counts_as_one_without_a_leader() {
+    fn an_announcement_of_a_stale_term_is_handled_as_a_report_of_a_lost_leader() {
         let (log_ends, mut queue) = mpsc::channel(1);
         let leaders = LeaderTable::default();
         let receiver = GossipReceiver {

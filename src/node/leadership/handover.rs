@@ -117,8 +117,9 @@ async fn lost_leadership(group: &RaftGroup, timeout: Duration) -> bool {
     tokio::time::timeout(timeout, lost).await.is_ok()
 }
 
-/// The voter with the longest log, of those that are connected, not shutting down, not in `tried` and at most
-/// [`MAX_LAG`] entries behind. Replicas come before an extra voter. `None` if no voter qualifies.
+/// Chooses the target of a leadership transfer; `None` if no voter qualifies. A target must be connected, not shutting
+/// down, not in `tried`, and at most [`MAX_LAG`] entries behind. Prefers voters in the group's replica list, then the
+/// longest log.
 pub fn next_candidate(group: &RaftGroup, peers: &PeerTable, tried: &[NodeId]) -> Option<NodeId> {
     let end = group.log().state().last.map_or(0, |last| last.index);
     let fit = |node: &NodeId| {

@@ -24,8 +24,8 @@ pub struct InitializerReplacer {
 }
 
 impl InitializerReplacer {
-    /// For each initializer whose timeout has passed, returns the metadata command that names
-    /// another live replica instead.
+    /// Finds new partitions that got no first leader within their timeout ([`FIRST_TIMEOUT`], doubled on each retry).
+    /// For each, returns a command that makes another `live` replica initialize the Raft group, if there is one.
     pub fn replace(
         &mut self,
         image: &MetadataImage,

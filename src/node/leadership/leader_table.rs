@@ -29,14 +29,14 @@ pub struct LeaderInfo {
 }
 
 impl LeaderInfo {
-    /// Whether the leader is up and its process is still the one that was elected. `me` is this node and its process.
+    /// Whether the leader is up and has not restarted since its election. `me` identifies this node.
     pub fn is_valid(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
         let is_up = |leader| peers.peers.get(&leader).is_none_or(|peer| peer.alive);
         self.is_same_process(me, peers) && self.leader.is_some_and(is_up)
     }
 
-    /// Whether the leader's process is still the one that was elected, as far as this node knows. `me` is this node and
-    /// its process. False if there is no leader.
+    /// Whether the leader has not restarted since its election, judged by its last known boot id. False if there is no
+    /// leader or its boot id is unknown. `me` identifies this node.
     pub fn is_same_process(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
         let Some(leader) = self.leader else {
             return false;
@@ -90,9 +90,8 @@ impl LeaderTable {
         self.0.borrow().get(&group).map_or(0, |info| info.term)
     }
 
-    /// The latest announcements of the process `boot`: for the groups that it leads, and for
-    /// those that have had no new leader since it stepped down. A step-down has to be repeated too:
-    /// a peer that missed it would wait for the old leader for ever.
+    /// The latest announcement of each group, if the process `boot` made it. Includes step-downs: they must be repeated
+    /// too, or a peer that missed one would wait for the old leader forever.
     pub fn own(&self, boot: BootId) -> Vec<LeaderInfo> {
         let leaders = self.0.borrow();
         let own = leaders.values().filter(|info| info.boot == boot);
@@ -168,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_wake_the_watchers() {
+    fn a_new_leader_wakes_the_watchers_but_a_new_log_end_does_not() {
         let leaders = LeaderTable::default();
         let mut changes = leaders.watch();
         leaders.record(info(1, 5));

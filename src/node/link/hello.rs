@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_is_checked_before_the_secret_and_the_secret_before_the_address() {
+    fn the_handshake_checks_the_cluster_id_then_the_secret_then_the_recipient() {
         let (here, there) = (NodeId(2), NodeId(1));
         let two = identity(2, 5, "s");
         let checked = two.check_request(&hello(&identity(1, 6, "t"), 3));

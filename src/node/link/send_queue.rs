@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_ends_at_its_size_and_a_large_frame_goes_alone() {
+    fn a_frame_above_the_batch_size_limit_is_sent_in_its_own_batch() {
         let (sender, mut batches) = SendQueue::new();
         for size in [10, frame::BATCH_BYTES * 2, 10, 20] {
             sender.push(frame(size)).unwrap();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_waiting_reader_is_woken() {
+    async fn pushing_a_frame_wakes_the_waiting_reader() {
         let (sender, mut batches) = SendQueue::new();
         let (batch, ()) = tokio::join!(batches.next(), async {
             sender.push(frame(1)).unwrap();

@@ -158,8 +158,8 @@ impl SharedLinks {
         }
     }
 
-    /// Records that the node's main threads are running, and logs a warning if they were busy for long. Does not
-    /// return.
+    /// Records a timestamp once per ping interval, to show that the main runtime is not stalled. Logs a warning if it
+    /// wakes at least [`tuning::NOTED_LATENESS`] late. Does not return.
     pub async fn watch_main_threads(&self) {
         loop {
             let due = Instant::now() + defaults::PING_EVERY;

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn two_requests_at_the_same_time_both_take_effect() {
+    fn an_append_and_a_subtract_on_the_same_list_config_both_take_effect() {
         let mut topic = configs(&[("cleanup.policy", "compact")]);
         let first = ConfigOperation::Append(policy("delete"));
         let second = ConfigOperation::Subtract(policy("compact"));

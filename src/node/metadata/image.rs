@@ -82,7 +82,7 @@ impl TopicImage {
             .max(added.map_or(0, |partition| partition.added_at))
     }
 
-    /// The lowest producer id whose batches are all known. A partition of this topic may lack the
+    /// The lowest producer id allocated after the topic's creation and after its last record loss. The topic may lack
     /// batches of producers with lower ids.
     pub fn first_remembered_producer(&self) -> i64 {
         let losses = self
@@ -136,7 +136,8 @@ pub struct DeletedTopic {
 }
 
 impl MetadataImage {
-    /// Fills [`Self::recently_deleted`], given the image that this one replaces.
+    /// Adds the topics deleted since the image `before` to [`Self::recently_deleted`]. Keeps earlier deletions until
+    /// the fencing timeout has passed.
     pub fn note_deletions(&mut self, before: &Self, now: Instant) {
         let is_gone =
             |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);

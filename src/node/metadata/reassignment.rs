@@ -22,7 +22,7 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    /// The replicas, followed by the extra voter if there is one.
+    /// The nodes that store the log: the replicas, then the extra Raft voter (hidden from clients) if there is one.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.replicas.iter().copied().chain(self.extra_voter)
     }
@@ -56,7 +56,7 @@ impl Reassignment {
         self.original.is_some() || !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// Whether nothing is recorded, neither of a current move nor of an earlier one.
+    /// Whether the partition has no reassignment state, current or past.
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -129,8 +129,8 @@ impl PartitionImage {
         self.extra_voter = target.extra_voter;
     }
 
-    /// [`Self::move_to`] for the entries of older versions. A node that applies them again must get the
-    /// image that other nodes have in their snapshots.
+    /// Like [`Self::move_to`], but assigns no new Raft member ids. Replays metadata entries that older versions wrote,
+    /// so that the result matches the snapshots of other nodes.
     pub(super) fn move_without_member_ids(&mut self, target: &Assignment, at: u64) {
         let (before, staying): (Vec<_>, Vec<_>) =
             (self.nodes().collect(), target.nodes().collect());

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn an_abandoned_batch_blocks_later_ones_only_temporarily() {
+    fn an_unknown_producer_may_start_at_a_later_batch_after_the_resend_window() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let later = now + RESEND_WINDOW;

@@ -12,12 +12,12 @@ const RETRY_WINDOW: Duration = Duration::from_secs(10);
 pub struct LastRejection(Arc<Mutex<Option<Instant>>>);
 
 impl LastRejection {
-    /// Sets the last rejection to now. Also called if it is not certain that a batch was rejected.
+    /// Records that a batch was rejected just now, or may have been.
     pub fn note(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// Whether a producer may still resend a rejected batch.
+    /// Whether a batch was rejected within the last [`RETRY_WINDOW`], so that its producer may still resend it.
     pub fn is_recent(&self) -> bool {
         let last = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         last.is_some_and(|at| at.elapsed() < RETRY_WINDOW)

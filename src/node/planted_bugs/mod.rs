@@ -116,8 +116,8 @@ static LEAVING: AtomicBool = AtomicBool::new(false);
 /// Number of batches that were acked and dropped.
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-/// Bug `ack-while-leaving`: called after SIGTERM, before the node transfers its leaderships. Waits
-/// until enough batches have been acked and dropped, for two seconds at most.
+/// Bug `ack-while-leaving`: delays the leadership transfers after SIGTERM until 20 batches have been acked and dropped,
+/// for two seconds at most.
 pub async fn delay_leader_transfer() {
     const ENOUGH: u64 = 20;
     if planted(Bug::AckWhileLeaving) {
@@ -143,7 +143,7 @@ pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
 }
 
 /// Bugs `ack-at-append`, `ack-without-majority` and `index-ahead-of-log`: whether the number of entries in flight is
-/// unlimited. With a limit, an isolated leader might append only entries that its followers still got.
+/// unlimited. A limit could hide these bugs, because the followers might already have every entry in flight.
 pub fn takes_without_bound() -> bool {
     acks_at_append() || leads_alone()
 }
@@ -167,7 +167,7 @@ pub fn is_late(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
 
-/// Whether `term` is above 1 and was first passed here for this group less than two seconds ago.
+/// True for two seconds after the first call with this `group` and `term`. Always false in the group's first term.
 pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     const LATE: Duration = Duration::from_secs(2);
     static ELECTED: Mutex<BTreeMap<(GroupId, u64), Instant>> = Mutex::new(BTreeMap::new());
@@ -176,8 +176,8 @@ pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     term > 1 && since.elapsed() < LATE
 }
 
-/// Bug `waiting-fetch-keeps-memory`: whether a fetch reserves memory while it waits for records. The bug ends
-/// after a while, or else each later wait of the scenario would last until its deadline.
+/// Bug `waiting-fetch-keeps-memory`: whether a fetch reserves memory while it waits for records. The bug ends after
+/// eight seconds or a restart, so that the rest of the scenario does not time out.
 pub fn waits_with_memory() -> bool {
     const LASTS: Duration = Duration::from_secs(8);
     static FIRST_WAIT: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -202,8 +202,8 @@ pub fn trusts_own_leadership() -> bool {
     planted(Bug::DeposedLeaderListsOffsets)
 }
 
-/// Bug `passive-followers`: how long the replicas wait after the failure of a leader. No scenario lasts
-/// for a day.
+/// Bug `passive-followers`: how long replicas wait to campaign after their leader fails. That is `configured`, or 24
+/// hours with the bug.
 pub fn election_delay(configured: Duration) -> Duration {
     if planted(Bug::PassiveFollowers) {
         return Duration::from_hours(24);
@@ -265,13 +265,14 @@ pub fn invents_rebalance(members: usize) -> bool {
     planted(Bug::RebalanceNeverEnds) && members >= 3
 }
 
-/// Bug `brokers-vanish`: whether a metadata response lists no broker, if `live` nodes are not down.
+/// Bug `brokers-vanish`: whether a metadata response lists no brokers. With the bug, true while any node is down.
+/// `live` is the number of nodes that are up.
 pub fn hides_brokers(spec: &NodeSpec, live: usize) -> bool {
     planted(Bug::BrokersVanish) && live <= spec.peers.len()
 }
 
-/// Bugs `wrong-port-after-restart` and `wrong-port-by-name`: the port of a broker in the response to a
-/// Metadata request that names this many topics.
+/// The broker port in a metadata response: normally `port`. It is one too high on a restarted node with the bug
+/// `wrong-port-after-restart`, and for a request that names topics with the bug `wrong-port-by-name`.
 pub fn reported_port(port: i32, named_topics: usize) -> i32 {
     let after_restart = planted(Bug::WrongPortAfterRestart) && is_restarted();
     port + i32::from(after_restart || planted(Bug::WrongPortByName) && named_topics > 0)

@@ -23,16 +23,16 @@ pub fn age(batch: &[u8]) -> Option<Duration> {
     SystemTime::now().duration_since(UNIX_EPOCH + made).ok()
 }
 
-/// Counts the records of `batch`. Returns true if the total reaches or passes a multiple of
-/// [`EACH`]: the planted bug then changes this batch.
+/// Whether a planted bug should corrupt `batch`. Counts records across calls, and selects each batch in which the count
+/// reaches a multiple of [`EACH`].
 pub fn is_due(batch: &[u8]) -> bool {
     static RECORDS: TriggerCounter = TriggerCounter::new();
     let count = BatchHeader::parse(batch).map_or(0, |header| header.count);
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
 }
 
-/// Bug `replica-diverges`: the batches that a replica stores. Only followers store changed ones,
-/// because on the leader the batches of a new entry have no leader epoch yet.
+/// Bug `replica-diverges`: on a follower, corrupts about one value per [`EACH`] records before they are stored. Returns
+/// the leader's batches unchanged, which it recognizes by their missing leader epoch.
 pub fn diverged(batches: Bytes) -> Bytes {
     let split = records::split(batches.clone()).unwrap_or_default();
     let is_stamped = |batch: &Bytes| batch.get(EPOCH).is_some_and(|epoch| epoch != [0xff; 4]);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_triggers_when_it_passes_a_multiple() {
+    fn a_trigger_counter_fires_when_its_total_reaches_the_next_multiple_of_the_interval() {
         let count = TriggerCounter::new();
         let due: Vec<bool> = [60, 39, 1, 250, 49, 1]
             .map(|more| count.crosses(more, 100))

@@ -36,9 +36,8 @@ impl RaftGroups {
         self.0.borrow().get(&id).cloned()
     }
 
-    /// Waits for a group that may be about to start. The nodes start the replicas of a new partition a few
-    /// milliseconds apart, and the first vote request must not fail because of this difference. With
-    /// `member`, an earlier or later replica on this node does not count. `None` after `timeout`.
+    /// Waits until the group runs on this node, with the id `member` if one is given. `None` after `timeout`. Nodes
+    /// start a new partition a few milliseconds apart, so the first vote request may arrive before the group exists.
     pub async fn wait(
         &self,
         id: GroupId,

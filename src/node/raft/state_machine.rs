@@ -214,8 +214,8 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
     Ok(Some(Snapshot { meta, snapshot }))
 }
 
-/// Whether the replica on `node` is the only voter of a stored membership. The vote tells it from a replica that
-/// has returned to the node, and copies a log that still names the earlier one.
+/// Whether the replica on `node` is the only voter in `stored`. That voter must also match `vote`, because a replica
+/// that was reassigned back to `node` copies a log that still lists its predecessor.
 pub fn is_only_voter(node: NodeId, vote: SavedVote, stored: StoredMembers) -> bool {
     let voters = match stored {
         StoredMembers::Entry(entry) => types::decode_voters(&entry),
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_is_not_the_only_voter_of_the_log_that_it_copies() {
+    fn is_only_voter_requires_both_the_node_and_its_vote_to_match_the_single_voter() {
         let is_only = |node, voted_for| {
             let voters = types::Voters::new_with_defaults(vec![[1].into()], [2]);
             let vote = SavedVote {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::highlight::Highlighter;
-use super::index::indexed_record::{MESSAGE, own_object};
+use super::index::indexed_record::{MESSAGE, parse_object};
 use super::request::{DocumentsRequest, SourceInclusion};
 use super::results::{Document, SearchError};
 use crate::node::partition::{AbortedTransaction, AbortedTransactions};
@@ -19,9 +19,9 @@ const MAX_RECORDS: usize = 10_000;
 /// caller sends another request for the rest.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Reads the wanted records in the order of `wanted`. Leaves out records that are not committed or no longer
-/// exist, and the last records if the response is full. Fails on too many offsets, an invalid highlight
-/// pattern or an unreadable log.
+/// Reads the records at `wanted.offsets`, in that order. Skips deleted records and offsets at or after `below`. Stops
+/// once the documents exceed `MAX_BYTES`. Fails on more than `MAX_RECORDS` offsets, an invalid highlight pattern or an
+/// unreadable log.
 pub fn fetch(
     log: &GroupLog,
     aborted: &AbortedTransactions,
@@ -114,7 +114,7 @@ fn document(
 /// Invalid UTF-8 is replaced.
 fn source(value: &[u8]) -> (Value, String) {
     if let Ok(text) = std::str::from_utf8(value)
-        && let Some(object) = own_object(text)
+        && let Some(object) = parse_object(text)
     {
         return (Value::Object(object), text.trim().to_owned());
     }

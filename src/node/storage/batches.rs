@@ -36,8 +36,8 @@ pub struct BatchSpan {
 
 /// Sets the base offset and leader epoch in the batches of an entry that starts at `next_offset`.
 ///
-/// Fails if a batch is malformed, the term or the record count overflows, or the leader has set other values.
-/// The error names the group and the entry, and for diverged logs the offset and the epoch of both.
+/// Fails if a batch is malformed, or if the term or the record count overflows. Also fails if the leader has already
+/// set a different offset or epoch, which means that the logs have diverged.
 pub fn patch_entry(
     payload: Bytes,
     group: GroupId,

@@ -22,9 +22,10 @@ const MAX_CHANGES: usize = 3;
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-/// Damages the files of a killed storage as `changes` say, in groups of five bytes, and opens it.
+/// Damages the files of a storage that was not closed, then opens it. Every five bytes of `changes` describe one
+/// change: the file, the kind of damage, the position (two bytes) and a value.
 ///
-/// Panics unless each log is complete, or is marked as damaged and has only its own first entries.
+/// Each log must then be complete, or be marked as damaged and hold a prefix of its entries. Panics otherwise.
 pub fn damage_and_recover(changes: &[u8]) {
     static FILES: LazyLock<Files> = LazyLock::new(|| in_new_directory(killed_storage));
     let mut files: Vec<_> = FILES.clone().into_iter().collect();
@@ -130,7 +131,7 @@ fn in_new_directory<T>(work: impl FnOnce(&Path) -> io::Result<T>) -> T {
 }
 
 #[test]
-fn the_fuzz_target_runs() {
+fn recovery_passes_the_fuzz_checks_on_sample_file_damage() {
     damage_and_recover(&[]);
     for file in 0..20 {
         damage_and_recover(&[file, file, 0, 100, 1]);

@@ -186,9 +186,9 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Saves that the log may lack entries until it reaches `end`. If it has already reached `end`, or if `end` is
-    /// `None`, saves that the log is complete. Durable when `done` is called. Fails if the log was removed or the
-    /// storage has stopped.
+    /// Marks the log as possibly incomplete until it grows to `end`. Marks it as complete instead if `end` is `None` or
+    /// already reached. The mark is durable when `done` is called. Fails if the log was removed or the storage has
+    /// stopped.
     pub fn lost_up_to(&self, end: Option<LogPosition>, done: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         let change = match end {
@@ -339,7 +339,7 @@ impl GroupLog {
         self.inner.snapshots.from(at)
     }
 
-    /// Builds an operation with the records of `changes`, and the commit position if it changed.
+    /// Builds a write operation with one WAL record per change. Adds a record for an unsaved commit position.
     pub fn op(
         &self,
         visible: &mut VisibleLog,

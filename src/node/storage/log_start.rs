@@ -29,8 +29,8 @@ impl GroupLog {
         self.inner.lock().log_start()
     }
 
-    /// Moves the log start to `offset`, unless it is already there or after it. This is not stored:
-    /// after a restart the state machine, which has the log start in its snapshots, calls it again.
+    /// Raises the log start to `offset`; a lower offset has no effect. The value is kept in memory only. After a
+    /// restart, the state machine restores it from a snapshot.
     pub fn raise_log_start(&self, offset: i64) {
         let mut visible = self.inner.lock();
         visible.deleted_before = visible.deleted_before.max(offset);

@@ -216,7 +216,7 @@ pub struct GroupLog {
 }
 
 impl GroupLog {
-    /// Whether both are the same log, and not that of an earlier replica of the group.
+    /// Whether both handles refer to the same log. A group that is removed and created again has a different log.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)
     }

@@ -50,8 +50,8 @@ fn uncompacted(view: &LogView) -> impl Iterator<Item = &Segment> {
 }
 
 impl GroupLog {
-    /// Records `now_ms` as the time of new or grown segments that have no timestamps. Retention counts their age from
-    /// then, where Kafka uses the time of the file.
+    /// Assigns the time `now_ms` to each segment without timestamps that is new or has grown since the last call.
+    /// Retention measures the segment's age from that time. Kafka uses the file's modification time instead.
     pub fn date_segments(&self, now_ms: i64) {
         let visible = &mut *self.inner.lock();
         let segments = visible.view.compacted.iter().chain(kept(&visible.view));
@@ -84,9 +84,10 @@ impl GroupLog {
         (end > visible.log_start()).then_some(end)
     }
 
-    /// The position up to which the log may be purged: the end of the newest sealed segment that
-    /// exceeds a limit, or that neither clients nor followers need any more, is committed, and has a
-    /// snapshot at its end. `None` if there is none.
+    /// The position up to which the log may be purged; `None` if nothing may be purged.
+    ///
+    /// A segment may be purged if it exceeds a limit, or if clients and followers no longer need it. It must also be
+    /// sealed and committed. The position is always the end of a segment that has a snapshot.
     pub fn retention_point(&self, limits: RetentionLimits, committed: u64) -> Option<LogPosition> {
         let visible = self.inner.lock();
         let view = &visible.view;
@@ -141,8 +142,8 @@ impl GroupLog {
         }
     }
 
-    /// Lets retention purge the compacted entries before `offset`. Until then they are kept for
-    /// followers that lack them, which otherwise need all compacted segments.
+    /// Allows retention to purge the Raft entries before `offset` that compaction has replaced. They are kept until
+    /// this call, so that a lagging follower can catch up without copying all compacted segments.
     pub fn release_compacted(&self, offset: i64) {
         let mut visible = self.inner.lock();
         visible.released_before = visible.view.compacted_end().min(offset);

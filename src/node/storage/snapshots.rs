@@ -85,8 +85,8 @@ impl SnapshotFiles {
         Ok((snapshots, damaged))
     }
 
-    /// A message that names a snapshot which an earlier read found damaged and renamed. `None` if there is none. Fails
-    /// if the directory cannot be listed.
+    /// Looks for a snapshot file that was renamed to `*.bad-<n>` because of damage. Returns an error message with its
+    /// path, or `None` if there is none. Fails if the directory cannot be listed.
     pub fn renamed(&self) -> io::Result<Option<String>> {
         let mut names = self.disk.list(&self.directory)?.into_iter();
         let name = names.find(|name| name.contains(&format!("{SUFFIX}.bad-")));
@@ -138,8 +138,8 @@ impl SnapshotFiles {
         self.known().get(&at.index) == Some(&at.term)
     }
 
-    /// Whether there is a snapshot from which the entries after `purged` can be applied.
-    pub fn reach_back_to(&self, purged: LogPosition) -> bool {
+    /// Whether the newest snapshot is at or after `purged`, so that it includes all purged entries.
+    pub fn covers_purged(&self, purged: LogPosition) -> bool {
         self.known()
             .last_key_value()
             .is_some_and(|(index, _)| *index >= purged.index)

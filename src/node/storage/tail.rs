@@ -62,7 +62,7 @@ impl Tail {
         self.0.truncate(kept);
     }
 
-    /// Removes entries that the flusher has written, up to a sequence number.
+    /// Frees the entries with a sequence number up to and including `group_seq`. They must already be in segments.
     pub fn evict(&mut self, group_seq: u64) {
         let written = self.0.partition_point(|entry| entry.group_seq <= group_seq);
         self.0.drain(..written);

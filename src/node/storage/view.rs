@@ -86,9 +86,8 @@ pub struct LogView {
 }
 
 impl LogView {
-    /// The paths of a segment's data file and index file. The metadata log ([`LogKind::Opaque`])
-    /// has a second copy of both: its files are small, and a node without its metadata log could
-    /// not find any of its records.
+    /// The (data file, index file) paths of each copy of a segment. Only the metadata log ([`LogKind::Opaque`]) has
+    /// two copies: it is small, and a node needs it to find any of its records.
     pub fn files(&self, directory: &str, segment: &Segment) -> Vec<(String, String)> {
         let data = format!("{directory}/{}", segment.data_file());
         let rows = format!("{directory}/{}", segment.row_file());
@@ -395,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_rewinds_and_opens_a_new_segment() {
+    fn the_first_append_after_a_truncation_opens_a_new_segment() {
         let mut view = LogView::default();
         grow(&mut view, 7);
         let removed = view.truncate(Some(at(3)), 8, 10).unwrap();

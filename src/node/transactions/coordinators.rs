@@ -79,8 +79,9 @@ impl TransactionCoordinators {
         self.hosted.run_until_closed(both).await;
     }
 
-    /// Asks the coordinator, on any node, whether these partitions are part of the producer's transaction, or
-    /// adds them. Returns the first error. An unreachable coordinator yields `CoordinatorNotAvailable`.
+    /// Asks the coordinator to verify that the partitions are in the producer's transaction, or to add them,
+    /// depending on `check`. Fails with the first partition error, or with `CoordinatorNotAvailable` if the
+    /// coordinator is unreachable.
     pub async fn check_partitions(
         &self,
         id: &TransactionalId,

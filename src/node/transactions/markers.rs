@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_marker_round_trips_through_its_request() {
+    fn a_marker_round_trips_through_a_write_txn_markers_request() {
         for (result, outcome) in [
             (TransactionResult::Abort, None),
             (TransactionResult::Commit, Some(5)),

@@ -158,8 +158,8 @@ impl TransactionTable {
         });
     }
 
-    /// Returns the transactions that are ending, each once. The caller writes their markers, and then
-    /// calls [`TransactionTable::complete`].
+    /// Takes the queued commit and abort markers. The caller writes them to their partitions, and then calls
+    /// [`TransactionTable::complete`].
     pub fn take_unsent(&mut self) -> Vec<PendingMarkers> {
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         let pending = unsent.filter_map(|id| {
@@ -188,8 +188,8 @@ impl TransactionTable {
         pending.collect()
     }
 
-    /// Ends the transaction whose markers are written. Does nothing if it is complete already: the
-    /// caller may be late, and the next transaction may be ending by now.
+    /// Completes the transaction after its markers are written. A repeated or late call does not affect the next
+    /// transaction of the same transactional id.
     pub fn complete(&mut self, ended: &PendingMarkers, request: RequestId, effects: &mut Effects) {
         if let Some(outdated) = self.by_id.get(&ended.id)
             && ended.marker.outcome == Some(outdated.offset)

@@ -22,8 +22,8 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Whether the producer can get no further epoch. The coordinator keeps the last one, so that it
-    /// can always fence the producer.
+    /// Whether the epoch has reached `i16::MAX - 1`, the highest that a producer gets. `i16::MAX` is reserved for
+    /// fencing the producer.
     pub fn is_exhausted(self) -> bool {
         self.epoch >= i16::MAX - 1
     }
@@ -201,8 +201,8 @@ impl Transaction {
         })
     }
 
-    /// Returns the change that aborts the open transaction as if its producer had asked for it. After a timeout there
-    /// is no newer producer, so this one may abort too, and continue with the next epoch (KIP-890).
+    /// Returns the change that aborts the open transaction and bumps the epoch, as EndTxn does (KIP-890). A
+    /// producer whose transaction timed out can therefore still send its own abort and continue with the new epoch.
     pub fn abort(&self, now_ms: i64) -> Change {
         let ending = Ending {
             producer: self.producer(),
@@ -259,8 +259,8 @@ impl Transaction {
         }))
     }
 
-    /// Checks that the transaction is open and has a partition, for the partition's leader. Fails
-    /// with `TransactionAbortable` if it lacks the partition, and otherwise as [`Self::add`] does.
+    /// Checks that `partition` is in the producer's open transaction, and fails with `TransactionAbortable` if not.
+    /// Also fails if the producer id or epoch is wrong, or while the transaction is changing or ending.
     pub fn verify(
         &self,
         producer: Producer,
@@ -423,8 +423,8 @@ impl Transaction {
         }
     }
 
-    /// When the transaction is aborted, or the id removed if it is not used (Unix time in ms).
-    /// `None` while the transaction ends.
+    /// The Unix time in ms at which the open transaction times out. Without an open transaction, the time at which
+    /// the transactional id expires. `None` in `PrepareCommit` and `PrepareAbort`.
     pub fn expires_at(&self) -> Option<i64> {
         match self.stored.state {
             TransactionState::Ongoing => {

@@ -62,7 +62,7 @@ impl Pipe {
         Ok(moved)
     }
 
-    /// Moves the content to memory, where it can wait until a fault ends. Fails if the pipe cannot be read.
+    /// Closes the pipe and returns the bytes that were still in it. Fails if the pipe cannot be read.
     pub fn into_content(mut self) -> io::Result<Vec<u8>> {
         let mut content = vec![0; self.filled];
         self.exit.read_exact(&mut content)?;

@@ -28,8 +28,8 @@ pub fn peek(frame: &[u8]) -> Result<RequestHead, FrameError> {
     })
 }
 
-/// Whether a Produce request may have a transactional id, which is its first field. Reads no more of
-/// the frame, which is not validated yet.
+/// Whether a Produce request may be transactional. Returns false only if its transactional id is null. The frame
+/// need not be validated.
 pub fn is_transactional(frame: &[u8]) -> bool {
     const FLEXIBLE: i16 = 9;
     let Ok(head) = peek(frame) else {

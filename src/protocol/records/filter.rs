@@ -67,7 +67,8 @@ pub fn filter(
     Ok(Some(finish(filtered, kept.len() as i32)))
 }
 
-/// Returns a batch without records, which only shows consumers that its offsets exist.
+/// Returns a copy of the batch without its records. The copy keeps the offset range, so consumers can advance past
+/// it.
 pub fn emptied(batch: &Bytes) -> Bytes {
     let mut empty = BytesMut::from(&batch[..HEADER_LEN]);
     let attributes = i16::from_be_bytes([empty[ATTRIBUTES_AT], empty[ATTRIBUTES_AT + 1]]);

@@ -78,8 +78,8 @@ pub fn for_existing_cluster() -> Vec<Scenario> {
         .collect()
 }
 
-/// Adds the checks that do not apply to the scenario to `header.skipped`, if the header has the older format that does
-/// not list them all.
+/// Upgrades a history header of the older format, which has no time limits: marks the checks that do not apply to
+/// its scenario as skipped. Leaves a newer header unchanged.
 pub fn complete_older_header(header: &mut Header) {
     if let (None, Ok(scenario)) = (header.limits, find(&header.scenario)) {
         let nodes = header.nodes.len() as u16;

@@ -11,8 +11,8 @@ use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{History, Phase, ProduceOutcome};
 
-/// Checks the history again without the acks that the engine may lose. `None` if no record was lost, or no
-/// loss is allowed. `strict` has the counts of the unchanged history.
+/// Checks the history again, ignoring acked records that the engine is allowed to lose. `strict` has the counts of
+/// the first check. `None` if the engine allows no loss, no record was lost, or no fault was shown to take effect.
 pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn an_allowed_loss_is_counted_and_does_not_pass() {
+    fn an_allowed_loss_is_counted_and_gets_the_verdict_expected_loss() {
         let report = checked(killed(losing()), may_lose());
         assert_eq!(
             (report.verdict, report.counts.lost),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn any_other_loss_fails() {
+    fn a_loss_that_the_engine_does_not_allow_fails_the_check() {
         let healed = Event::Phase(PhaseMark {
             at: Micros(15),
             phase: Phase::After,

@@ -40,7 +40,7 @@ pub enum InvariantResult {
 }
 
 impl InvariantResult {
-    /// The name in texts for people.
+    /// The lowercase name for reports, such as `expected loss`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Passed => "passed",
@@ -246,8 +246,8 @@ impl<'a> ViolationLog<'a> {
         }
     }
 
-    /// Adds a violation that a missing event could explain. Requests are recorded when they end, so a
-    /// truncated history lacks some, and this counts as missing evidence there.
+    /// Adds a violation if the history is complete. If it is truncated, notes missing evidence instead, because an
+    /// unrecorded request could explain the finding.
     pub fn broken_unless_truncated(
         &mut self,
         place: ViolationLocation,

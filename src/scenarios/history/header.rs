@@ -121,7 +121,8 @@ impl MinimumEvidence {
         own.map(|(_, topic)| *topic).collect()
     }
 
-    /// Returns the offset below which records may have expired, if the log ends at `end`.
+    /// The offset below which retention may have deleted records from a log that ends at `end`. 0 if the scenario lets
+    /// no records expire.
     pub fn may_expire(&self, end: i64) -> i64 {
         let keeps = self.keeps.and_then(|keeps| i64::try_from(keeps).ok());
         keeps.map_or(0, |keeps| (end - keeps).max(0))

@@ -78,7 +78,8 @@ impl ProduceOutcome {
 }
 
 impl ProduceAttempt {
-    /// Corrects an attempt of an older history, in which acks without an offset are "unknown".
+    /// Converts an attempt from an older history file, which stored an ack without an offset as an unknown outcome.
+    /// Other attempts are unchanged.
     pub(super) fn upgraded(mut self) -> Self {
         if let Some(code @ (0 | ProduceOutcome::DUPLICATE)) = self.code() {
             self.outcome = ProduceOutcome::OkWithoutOffset { code };
@@ -255,7 +256,7 @@ pub enum UnexpectedKind {
 }
 
 impl Records {
-    /// Adds a record with a value of this run.
+    /// Appends a record. Extends the last range if both the offset and the value id follow it directly.
     pub fn push(&mut self, offset: i64, value: ValueId) {
         if let Some(last) = self.values.last_mut()
             && last.end() == offset
@@ -267,8 +268,8 @@ impl Records {
         self.values.push(ValuesFromOffset(offset, value, 1));
     }
 
-    /// Adds the leader epoch of the batch that begins at `offset`. The list stays sorted: a batch
-    /// that goes back shows in the offsets of its records.
+    /// Notes that the leader epoch `epoch` begins at `offset`. Does nothing if the last entry has the same epoch, or
+    /// begins at or after `offset`, so the list stays sorted.
     pub fn push_epoch(&mut self, offset: i64, epoch: i32) {
         if (self.epochs.last()).is_none_or(|last| last.1 != epoch && last.0 < offset) {
             self.epochs.push(LeaderEpochStart(offset, epoch));
@@ -321,7 +322,7 @@ pub struct ReplicaRead {
 }
 
 impl ReplicaRead {
-    /// Whether the log was read up to `goal`.
+    /// Whether the whole requested range of offsets was read from the replica.
     pub fn is_complete(&self) -> bool {
         self.unread.is_none() && self.end >= self.goal
     }

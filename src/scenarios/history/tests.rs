@@ -354,7 +354,7 @@ fn inconsistent_events_are_rejected() {
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(64))]
     #[test]
-    fn no_damage_makes_the_reader_panic(at in 0usize..10_000, byte: u8) {
+    fn a_changed_byte_never_makes_the_history_reader_panic(at in 0usize..10_000, byte: u8) {
         let (history, mut file) = stored();
         let at = at % file.len();
         file[at] = byte;

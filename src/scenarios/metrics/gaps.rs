@@ -36,8 +36,8 @@ pub struct Gap {
 }
 
 impl ClientProgress<'_> {
-    /// Converts a gap in this client's progress to an interval, labeled with the client and its partition. It has the
-    /// gap's length and ends when the wait ended.
+    /// Converts a gap to an interval for reports, labeled with the client and its partition. The interval ends where
+    /// the gap ends. Time in which no progress was required is cut from its start.
     pub fn interval(&self, history: &History, gap: &Gap) -> Interval {
         let partition = history.name_of(self.span.partition);
         Interval {
@@ -54,8 +54,8 @@ impl ClientProgress<'_> {
     }
 }
 
-/// Measures how long each client waited for progress in each partition. Time without a majority of replicas, or
-/// otherwise excused, does not count.
+/// Measures how long each client waited for progress in each partition. Time does not count while the partition has no
+/// majority, the scenario allows a gap, or the only node that the client reads from is down.
 pub fn progress(history: &History) -> Vec<ClientProgress<'_>> {
     let mut no_majority = HashMap::new();
     let measured = history.spans.iter().map(|span| {
@@ -275,7 +275,7 @@ fn back_at(history: &History, client: LoadClient, fault: &RecordedFault) -> Micr
     }
 }
 
-/// Whether a client reads one replica, whose node is down at the end of the history.
+/// Whether `client` reads from one fixed node, and that node is down at the end of the history.
 pub fn is_down(history: &History, client: LoadClient) -> bool {
     stops_of(history, client).any(|fault| fault.ended.is_none())
 }

@@ -23,8 +23,8 @@ pub struct LeaderLoss<'a> {
     survivors: Vec<NodeId>,
 }
 
-/// Returns each case in which a partition lost its leader, while a majority of its replicas stayed
-/// connected until another node led.
+/// Finds each case in which a fault stopped or isolated a partition's leader. Leaves out cases in which the partition
+/// lost its majority before it had a new leader.
 pub fn leader_losses<'a>(history: &'a History, acks: &Acks) -> Vec<LeaderLoss<'a>> {
     let mut losses = Vec::new();
     for fault in &history.faults {

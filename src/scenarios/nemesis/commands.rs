@@ -164,7 +164,8 @@ impl RemoteNodes {
         }
     }
 
-    /// Opens the connections with which [`Self::inject`] proves a fault. Fails if a broker does not respond.
+    /// Connects to each node before a fault, so that [`Self::inject`] can check that the fault took effect. Fails if a
+    /// broker does not respond.
     pub async fn connect(&self, nodes: &[NodeId]) -> Result<Vec<(NodeId, Admin)>, CallError> {
         let mut connections = Vec::new();
         for node in nodes {

@@ -164,7 +164,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// The overall result. An interruption takes precedence, as in the exit codes.
+    /// The worst conclusion of all scenarios, or `Unknown` if there are none. Any interruption makes it `Interrupted`,
+    /// even if a scenario failed.
     pub fn conclusion(&self) -> Conclusion {
         let all = || self.scenarios.iter().map(ScenarioReport::conclusion);
         let stopped = all().any(|one| one == Conclusion::Interrupted);

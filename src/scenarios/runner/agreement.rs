@@ -75,9 +75,8 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Checks that all views have the same cluster id, a broker as the controller, and each broker with its port
-/// in `known`. Returns the addresses on other hosts, each with the node that lists it: a broker may have
-/// several. Fails at the first mismatch.
+/// Returns each advertised broker address whose host differs from the one in `known`, with the node that lists it.
+/// Fails if a port differs, the nodes report different cluster ids, or a node names no listed broker as controller.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,

@@ -99,8 +99,8 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Keeps a transaction open that has written to partition 0 of `output`, until [`Self::end_transactions`]. Waits
-    /// until the partition has sealed a small segment since. Fails on a timeout.
+    /// Keeps a transaction open on partition 0 of `output` until [`Self::end_transactions`]. Then waits until that
+    /// partition has acked enough further records to seal a segment. Fails on a timeout.
     pub async fn keep_transaction_open(
         &mut self,
         input: &LoadTopic,
@@ -359,7 +359,7 @@ impl ScenarioRun {
         until("all replicas are in sync again", self.limit(), in_sync).await
     }
 
-    /// Waits until each node's Metadata leads a client to all brokers of the same cluster. Fails on a timeout.
+    /// Waits until all nodes report the same cluster id and advertise reachable broker addresses. Fails on a timeout.
     pub async fn addresses_work(&self) -> Result<(), ScenarioError> {
         until(
             "every node lists the right addresses",

@@ -81,9 +81,9 @@ impl ScenarioRun {
         self.expect(what, acked.map_or(Ok(()), Err));
     }
 
-    /// Expects that a new producer gets its id from each broker, that a new group can start, and that the
-    /// running groups end their rebalances, within the limit of a group's gap. All wait at once, because a
-    /// coordinator that is down makes each wait last until its deadline. A timeout is recorded, not returned.
+    /// Checks that a new producer and a new group can start through each broker, and that running groups finish
+    /// rebalancing. The checks run concurrently within the scenario's time limit for consumers. A timeout
+    /// is recorded as a failed expectation, not returned.
     pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());
@@ -149,7 +149,7 @@ impl ScenarioRun {
         .await
     }
 
-    /// The limit of a wait from `since` until now, extended by this machine's delays.
+    /// Returns `limit` plus an allowance for this machine's timer and disk delays between `since` and now.
     pub fn extended(&self, limit: Duration, since: Micros) -> Duration {
         let (recorder, wait) = (&self.context.recorder, since..self.now());
         limit + recorder.with_history(|history| extension(&history.delays, &wait))

@@ -36,7 +36,7 @@ impl ScenarioRun {
     /// Heals all faults and records every node's metadata. Called when a scenario could not go on,
     /// because outdated metadata on a node may be the reason. If a fault cannot be healed, records
     /// nothing: the clean-up tries again and reports the error.
-    pub async fn ask_once_more(&mut self) {
+    pub async fn heal_and_record_metadata(&mut self) {
         self.step("reading the metadata of all nodes");
         let failures = match &mut self.nemesis {
             Some(nemesis) => nemesis.heal_all().await,

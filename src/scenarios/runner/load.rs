@@ -32,7 +32,7 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Adds clients to the load on a topic that ask for the ends of its logs with ListOffsets.
+    /// Starts clients that poll the latest offset of each partition of `topic` with ListOffsets.
     pub fn list_offsets(&mut self, topic: &LoadTopic) {
         let load = self
             .workloads
@@ -147,10 +147,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Waits until each consumer and group is past a record that was acked from `since` on. Without this wait, a short
-    /// fault would end before a client that it starves has reached its limit. A timeout is recorded as a failed
-    /// expectation, not returned.
-    pub async fn consumers_follow(&self, since: Micros) -> Result<(), ScenarioError> {
+    /// Waits until each consumer and group has consumed a record that was acked at or after `since`. This keeps a fault
+    /// active long enough to detect a stalled consumer. A timeout is recorded as a failed expectation, not returned.
+    pub async fn wait_for_consumers(&self, since: Micros) -> Result<(), ScenarioError> {
         let first = |acked: &[OffsetAtTime]| acked.iter().find(|ack| ack.at >= since).copied();
         let mut goals = self.consumer_goals(|_| true, first);
         let is_excepted = |goal: &Goal| {
@@ -262,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backlog_extends_the_wait_up_to_a_limit() {
+    async fn a_wait_lasts_up_to_six_times_its_timeout_while_the_client_makes_progress() {
         assert_eq!(given_up_after(0).await, Duration::from_millis(5));
         assert_eq!(given_up_after(1).await, Duration::from_millis(30));
     }

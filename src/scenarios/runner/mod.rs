@@ -234,7 +234,7 @@ async fn run_phases(scenario: Scenario, run: &mut ScenarioRun) -> Result<EndReas
         return Ok(EndReason::Complete);
     };
     give_up(&run.context.recorder, error)?;
-    run.ask_once_more().await;
+    run.heal_and_record_metadata().await;
     Ok(EndReason::GaveUp)
 }
 

@@ -83,8 +83,8 @@ impl Mover {
             .await
     }
 
-    /// Waits until a broker no longer lists the move of a partition, for at most `within`. If the broker has
-    /// listed the move, records it as an operation and returns `true`.
+    /// Polls `broker` until it no longer lists the partition's reassignment, a request fails, or `within` has passed.
+    /// Returns whether it was ever listed. A listed reassignment that overlapped a fault is recorded in the history.
     pub async fn watch(&self, broker: NodeId, partition: &Placement, within: Duration) -> bool {
         let name = format!("{}/{}", partition.topic, partition.partition);
         let (began, mut was_listed) = (self.recorder.now(), false);

@@ -62,7 +62,8 @@ impl PartialEq for Scenario {
 impl Eq for Scenario {}
 
 impl Scenario {
-    /// An extended scenario without faults, with the clients of the usual load.
+    /// A scenario in the extended set that injects no faults. It requires a producer, a consumer and a consumer group
+    /// on its first topic.
     pub const fn new(name: &'static str, summary: &'static str, phases: Phases) -> Self {
         Self {
             name,
@@ -150,7 +151,7 @@ impl Scenario {
         }
     }
 
-    /// The invariants for which a run on this cluster can have no evidence.
+    /// The invariants that this scenario cannot check on this cluster, each with the reason.
     pub fn not_applicable(&self, target: &Target, nodes: usize) -> Vec<InapplicableInvariant> {
         let reasons = Invariant::ALL.into_iter().filter_map(|invariant| {
             let why = self

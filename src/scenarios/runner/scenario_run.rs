@@ -136,8 +136,7 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Returns the largest possible minority of the nodes, with as many of the `leaders` as
-    /// possible. The first leader is included only if the other leaders do not fill the minority.
+    /// Picks the largest possible minority of the nodes. Prefers `leaders[1..]`, then `leaders[0]`, then the rest.
     pub fn minority_of(&self, leaders: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|node| (!leaders.contains(node), leaders.first() == Some(node)));
@@ -207,8 +206,8 @@ impl ScenarioRun {
         self.record(Event::Phase(PhaseMark { at, phase, quorum }));
     }
 
-    /// Begins the phase before the first fault, and waits until all clients are served. A timeout is recorded
-    /// as a failed expectation; only other errors of [`Self::acks`] are returned.
+    /// Begins the phase before the first fault, and waits until records are acked and consumed. A timeout is recorded
+    /// as a failed expectation, not returned.
     pub async fn before(&self) -> Result<(), ScenarioError> {
         self.phase(Phase::Before, true);
         self.expect_in_time(self.acks("load before the fault").await)
@@ -231,8 +230,8 @@ impl ScenarioRun {
         self.record(Event::Healed(Healed { at }));
     }
 
-    /// Shows `step` as progress, and waits until a phase's worth of new records is acked, with at least half
-    /// of an even share on each partition under load. Then waits for the consumers. Fails on a timeout.
+    /// Shows `step` as progress, and waits until at least [`RunPlan::messages`] new records are acked. Each of the n
+    /// partitions under load must ack 1/(2n) of that number. Then waits for the consumers. Fails if the acks time out.
     pub async fn acks(&self, step: &str) -> Result<(), ScenarioError> {
         self.step(step);
         let wanted = self.plan.messages.max(LEAST_ACKS + LEAST_ACKS / 10);
@@ -256,7 +255,7 @@ impl ScenarioRun {
             ))
         })
         .await?;
-        self.consumers_follow(since).await
+        self.wait_for_consumers(since).await
     }
 
     /// The time in which this many records become due. It is long for many or large records.
@@ -303,9 +302,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until every partition of a topic has a leader that is not in `old`, or has had one since the
-    /// last fault began: a broker on another machine may be back already, and lead again. Fails if that takes
-    /// longer than [`Self::limit`].
+    /// Waits until every partition of a topic has a leader that is not in `old`. On an external cluster any such leader
+    /// since the last fault counts, because the old one may already lead again. Fails after [`Self::limit`].
     pub async fn replaced(&self, topic: &LoadTopic, old: &[NodeId]) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
         until_now("new leaders are elected", self.limit(), || {

@@ -55,12 +55,10 @@ pub fn last_stable_lag(data: &PartitionData) -> i64 {
     data.high_watermark.saturating_sub(data.last_stable_offset)
 }
 
-/// Reads the batches of a fetch response, except those of aborted transactions that the response
-/// names. A corrupt batch becomes one unexpected record. After a batch with an unreadable header
-/// nothing more is read.
+/// Decodes the records within `bounds` from a fetch response, and skips aborted transactions. A corrupt batch becomes
+/// one unexpected record. Decoding stops at an unreadable batch header.
 ///
-/// Only the first batch may begin below the requested offset. Later batches are taken as they are,
-/// so that the checker sees those that go back.
+/// The lower bound applies only to the first batch, so that the checker sees later batches whose offsets decrease.
 pub fn read(data: PartitionData, mut bounds: Bounds, run: u64, hash: u64) -> FetchedRecords {
     let mut fetched = FetchedRecords {
         records: Records::default(),
@@ -357,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_with_regressing_offsets_is_recorded() {
+    fn decoding_a_fetch_keeps_a_batch_whose_offsets_go_backward() {
         let mut bytes = batch(10, 0..2);
         for again in [batch(12, 2..4), batch(10, 0..2)] {
             bytes.extend_from_slice(&again);

@@ -206,7 +206,7 @@ impl Workload {
                         topic: &topic,
                         partition,
                     };
-                    replica.read_stable_on().await;
+                    replica.poll_read_committed().await;
                 });
             }
         }
@@ -397,13 +397,14 @@ impl Workload {
         }
     }
 
-    /// Starts the load: from now on records become due.
+    /// Lets the prepared producers start sending, and starts measuring the clients' progress.
     pub fn begin(&mut self) {
         self.spans.begin();
         self.load.send_replace(LoadState::On(Instant::now()));
     }
 
-    /// Keeps the next transaction that will be aborted open until [`Self::end_transaction`].
+    /// Makes the processor delay its next planned abort, so that transaction stays open until
+    /// [`Self::end_transaction`].
     pub fn keep_transaction_open(&self) {
         self.keep_open.send_replace(KeepOpen::Requested);
     }

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn each_response_that_clients_report_as_success_is_an_ack() {
+    fn success_and_duplicate_sequence_responses_count_as_acks_even_without_an_offset() {
         assert_eq!(
             answered(0, 7),
             (ProduceOutcome::Ok { base: 7 }, AttemptDecision::Appended)

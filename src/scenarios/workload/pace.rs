@@ -59,7 +59,7 @@ impl LoadRate {
         since.checked_add(Duration::from_secs_f64(after))
     }
 
-    /// Whether no more records can become due. `sealed` is the number of batched records.
+    /// Whether the load was stopped or has reached its record limit. `sealed` is the number of records batched so far.
     pub fn is_over(self, load: LoadState, sealed: u64) -> bool {
         match load {
             LoadState::Off => false,

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn other_responses_must_list_each_partition_unless_the_whole_request_fails() {
+    fn produce_and_offset_responses_must_list_each_partition_unless_the_request_fails() {
         let produce = produce_request("t", [(0, bytes::Bytes::new())], Acks::All, SOON);
         assert_eq!(
             error(produce, ProduceResponse::default()).unwrap(),
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_gets_a_protocol_that_the_member_has_offered() {
+    fn a_join_group_response_must_name_a_protocol_that_the_member_offered() {
         let joined = |chosen| {
             let offered =
                 JoinGroupRequestProtocol::default().with_name(StrBytes::from_static_str("range"));
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_id_does_not_change() {
+    fn a_metadata_response_with_a_changed_cluster_id_is_invalid() {
         let known = OnceLock::new();
         let is_valid = |id: Option<&'static str>| {
             let response =

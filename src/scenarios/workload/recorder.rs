@@ -82,8 +82,8 @@ impl Recorder {
         Micros::of(moment.saturating_duration_since(self.0.began))
     }
 
-    /// A client's timeout, extended for the cluster and by the current delays of the machine. Without
-    /// that, clients would give up on every response, and cause the gaps that they measure.
+    /// Returns the timeout `plain` plus allowances for a slow or distant cluster and for this machine's current delays.
+    /// Without them, clients would time out on responses that are merely slow.
     pub fn timeout(&self, plain: Duration) -> Duration {
         let state = self.state();
         plain + state.extra_timeout + state.slowdown
@@ -94,7 +94,7 @@ impl Recorder {
         self.record(Expectation::broken(self.now(), what, why).into());
     }
 
-    /// Notes the end of an administrative operation, if a fault was active since it `began`.
+    /// Records a milestone if the admin operation that ran from `began` until now overlapped a fault.
     pub fn record_operation(&self, began: Micros) {
         let at = self.now();
         if self.with_history(|history| history.faults.iter().any(|fault| fault.overlaps(began, at)))
@@ -113,9 +113,8 @@ impl Recorder {
         self.state().producer_ids.insert(id)
     }
 
-    /// How long a client must wait after a response with this `throttle_time_ms` (KIP-219). A pause that is
-    /// longer than any allowed gap is recorded at once, because the load may end before the next request.
-    /// `None` if the client is not throttled.
+    /// How long a client must pause after a response with this `throttle_time_ms` (KIP-219). `None` if it is not
+    /// throttled. Records a failed expectation if the pause is longer than a consumer may go without progress.
     pub fn throttle(&self, throttle_time_ms: i32) -> Option<Duration> {
         let millis = u64::try_from(throttle_time_ms)
             .ok()
@@ -278,7 +277,7 @@ mod tests {
     use crate::scenarios::history::{ExpectationResult, GapLimits};
 
     #[test]
-    fn an_impossible_offset_in_a_response_is_a_broken_expectation() {
+    fn the_recorder_reports_an_impossibly_large_offset_as_a_failed_expectation() {
         let history = HistoryBuilder::new().cut();
         let recorder = Recorder::begin(Box::new(std::io::sink()), history.header).unwrap();
         recorder.record(Event::Topic(history.topics[0].clone()));

@@ -39,7 +39,7 @@ const SMALL_FETCH: FetchOptions = FetchOptions { most: 1, ..FETCH };
 /// The isolation levels of a fetch.
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
-/// Pause between two fetches of [`Replica::read_stable_on`].
+/// Pause between two fetches of [`Replica::poll_read_committed`].
 const STABLE_EVERY: Duration = Duration::from_millis(20);
 /// Timeout of a request. A fetch may return some megabytes on a busy machine.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,8 +54,8 @@ pub struct Replica<'a> {
 }
 
 impl Replica<'_> {
-    /// Reads a range of offsets. Stops early if no fetch returns records for `patience`, or if
-    /// retention has deleted the next records. Then `unread` in the result has the reason.
+    /// Reads a range of offsets. Stops early if no records arrive within `patience`, or if retention has deleted the
+    /// next ones. [`ReplicaRead::unread`] then gives the reason.
     pub async fn read(self, offsets: Range<i64>, patience: Duration) -> ReplicaRead {
         let reading = ReplicaReadState::new(self, offsets, READ_UNCOMMITTED);
         reading.run(self, patience).await
@@ -80,7 +80,7 @@ impl Replica<'_> {
 
     /// Reads with `read_committed` from offset 0 on and records each response, until the task is
     /// aborted.
-    pub async fn read_stable_on(self) {
+    pub async fn poll_read_committed(self) {
         let mut reading = ReplicaReadState::new(self, 0..i64::MAX, READ_COMMITTED);
         loop {
             if let Ok(end) = reading.step(self).await {

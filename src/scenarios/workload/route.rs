@@ -137,8 +137,8 @@ impl BrokerRotation {
         self.last_leader = Some(self.at);
     }
 
-    /// Switches to the leader that Metadata names if it is a new one, and else to the next broker. So
-    /// a gap does not grow with the number of brokers, and stale Metadata does not hold a client back.
+    /// Switches to `leader` if it differs from the last known leader and has not timed out recently. Otherwise switches
+    /// to the next broker, so that stale metadata cannot keep a client on the wrong one.
     pub fn follow(&mut self, leader: Option<NodeId>) {
         match leader.filter(|node| leader != self.last_leader && !self.silent.contains(*node)) {
             Some(node) => {

@@ -97,7 +97,7 @@ pub struct OpenTransaction {
 }
 
 impl OpenTransaction {
-    /// Whether the transaction has written any records. With few records, the first partition gets none.
+    /// Whether the transaction has written any records. A small one may have none for the first output partition.
     pub fn has_written(&self) -> bool {
         !self.pending.entry.values.is_empty()
     }
@@ -111,7 +111,7 @@ impl OpenTransaction {
 }
 
 impl Session {
-    /// Fences the earlier sessions of the transactional id, and continues where they have stopped.
+    /// Fences earlier producers of the transactional id with InitProducerId, and resumes at the committed input offset.
     pub async fn begin(config: &Arc<ProcessorConfig>, protocol: TransactionProtocol) -> Self {
         let context = &config.context;
         let (id, group) = (config.transactional_id(), group_of(&config.input_topic));
@@ -163,7 +163,7 @@ impl Session {
         self.cursor.position > self.position
     }
 
-    /// Whether committed transactions cover every record acked so far in the input partition.
+    /// Whether every record acked so far in the input partition was processed in a committed transaction.
     pub fn has_processed_all(&self) -> bool {
         let recorder = &self.config.context.recorder;
         self.position >= recorder.acked_end(self.config.input)

@@ -28,7 +28,8 @@ impl ClientSpans {
         }
     }
 
-    /// Tracks a producer's active time, unless it sends nothing, stays with one broker, or has a special timeout.
+    /// Tracks the time during which a producer is active. Ignores producers that send nothing, never switch brokers, or
+    /// have a non-default timeout.
     pub fn add_producer(&mut self, config: &LoadConfig) {
         let (options, pace) = (config.options, config.pace);
         let finds_leader =

@@ -11,8 +11,9 @@ use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode, Fault
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
-    /// Begins to stop the cluster for the reason `exit`, unless it is stopping already. Our nodes get their stdin
-    /// closed, and flush and exit without transferring leaderships; those of another engine get a signal.
+    /// Begins to stop the cluster for the reason `exit`. Does nothing if it is already stopping. Closes the stdin of
+    /// our own nodes, which then flush and exit without transferring leaderships. Nodes of another engine get a
+    /// signal.
     pub fn stop_all(&mut self, exit: SupervisorExit) {
         if self.stopping.is_some() {
             return;
@@ -40,8 +41,8 @@ impl Supervisor {
         self.emit_running();
     }
 
-    /// Kills a cluster that no command can find any more. A graceful stop would write files, and a
-    /// new cluster may have the same path by now.
+    /// Kills all nodes because the cluster's directory, or the link to it, was removed. A graceful stop would write
+    /// files to a path that a new cluster may use by now.
     pub fn fail_without_directory(&mut self) {
         let message = format!(
             "cluster {} has stopped, because its directory or the link to it was removed",

@@ -150,7 +150,7 @@ impl ControlError {
         self
     }
 
-    /// The error of a disk fault that cannot begin or end.
+    /// Converts an I/O error that occurred while injecting or healing a disk fault on `node`.
     pub fn of_disk(node: NodeId, error: &std::io::Error) -> Self {
         Self::new(
             ControlErrorCode::Precondition,

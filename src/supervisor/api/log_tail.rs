@@ -30,7 +30,7 @@ pub fn last_errors(path: &Path, from: u64) -> Vec<String> {
     chosen[skipped..].iter().map(|line| escape(line)).collect()
 }
 
-/// Whether a log line contains one of the markers in `ERRORS`.
+/// Whether a log line contains `ERROR` or `panicked`.
 pub fn is_error(line: &str) -> bool {
     ERRORS.iter().any(|mark| line.contains(mark))
 }

@@ -20,8 +20,8 @@ const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between two rounds of Metadata requests.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
-/// The leader of the group that a selector refers to: a partition, or else the metadata group. `None` if no
-/// node reports a leader.
+/// The leader of the partition that `selector` names, or the metadata leader if it names none. `None` if no node
+/// reports a leader.
 pub async fn leader_for(selector: &Selector, status: &ClusterStatus) -> Option<NodeId> {
     ElectionGroup::of(selector).leader(status).await
 }

@@ -174,8 +174,8 @@ impl ClusterHandle {
         self.request(&request, ACTION_TIMEOUT).await
     }
 
-    /// Injects a fault, and returns when it is proven. Without `lasting` it stays until [`Self::heal`].
-    /// Fails if the fault is invalid, lacks its precondition, or has no effect.
+    /// Injects a fault and waits until its effect is confirmed. It ends after `lasting`, if given, or on
+    /// [`Self::heal`]. Fails if the fault is invalid, its precondition is not met, or it has no effect.
     pub async fn inject(
         &self,
         fault: Fault,
@@ -224,8 +224,8 @@ impl ClusterHandle {
         link_probe::answers(address, greeting, within).await
     }
 
-    /// Marks a node as not ready if it does not answer, or if a network fault separates it from the
-    /// majority; and all nodes if that is the leader. The supervisor detects both only after a timeout.
+    /// Probes the ready nodes, because the supervisor notices failures only after a timeout. Marks a node as not
+    /// ready if it does not respond or is cut off from the majority. If the leader is not ready, marks all nodes.
     pub async fn confirm_ready(&self, status: &mut ClusterStatus, engine: &Engine) {
         let within = engine.request_timeout(PROBE_TIMEOUT);
         let probes = status.nodes.iter().map(async |node| {

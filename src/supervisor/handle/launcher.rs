@@ -181,7 +181,7 @@ pub fn read_request() -> io::Result<LaunchRequest> {
     Ok(serde_json::from_str(&line)?)
 }
 
-/// Writes events to stdout, for the launcher, until the last one.
+/// Writes each event to stdout as a JSON line. Returns when the channel closes or the launcher has closed the pipe.
 pub async fn write_events(mut events: broadcast::Receiver<ClusterEvent>) {
     let mut stdout = tokio::io::stdout();
     loop {

@@ -9,8 +9,8 @@ use crate::client::profiles::{BrokerProfile, IdentityCheck};
 use crate::model::{Capability, ClusterSpec, NodeId};
 use crate::supervisor::probe::loopback;
 
-/// Registers the version limits of the cluster's engine. With a `supervisor`, each later connection
-/// also checks that it has reached this cluster, and not one that has taken over its port.
+/// Registers the highest Kafka API versions that this process may use with each broker. If `supervisor` is given, new
+/// connections also check that the port still belongs to this cluster.
 pub fn register_profiles(spec: &ClusterSpec, supervisor: Option<&ClusterHandle>) {
     for node in spec.node_ids() {
         let profile = BrokerProfile {

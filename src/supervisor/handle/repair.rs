@@ -62,8 +62,8 @@ fn best_copy(nodes: &[NodeStatus], group: &str) -> Option<(NodeId, i64)> {
     ends.max_by_key(|(_, end)| *end)
 }
 
-/// Creates the file `accept-loss`. The node's replicas then recover without the log entries that no replica
-/// has any more. Fails if `data_dir` cannot be written.
+/// Creates the file `accept-loss`, which lets the node finish recovery even if some log entries are lost on all
+/// replicas. Fails if `data_dir` cannot be written.
 pub fn accept_loss(data_dir: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(data_dir)?;
     std::fs::write(data_dir.join(ACCEPT_LOSS), b"")

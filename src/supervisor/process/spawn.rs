@@ -230,9 +230,8 @@ fn shell(script: &str) -> Command {
     command
 }
 
-/// Runs a shell command of the user. If the future is dropped, all processes of the command are killed. Those
-/// that it leaves running after its own exit stay: it may have started a broker. Fails if the shell cannot be
-/// spawned.
+/// Runs a user's shell command. Dropping the future kills the command's process group. If the command exits by
+/// itself, its background processes keep running, because one may be a broker. Fails if the shell cannot be spawned.
 pub async fn shell_command(script: &str, stderr: File) -> io::Result<ExitStatus> {
     let mut child = shell(script).stderr(stderr).spawn()?;
     let watcher = ExitWatcher::killing_group_of(&child)?;

@@ -145,7 +145,7 @@ impl StartConditions {
         }
     }
 
-    /// Whether READY waits for nodes; false for [`AwaitedNodes::None`].
+    /// Whether startup waits for at least one node; false for [`AwaitedNodes::None`].
     pub fn requires_nodes(&self) -> bool {
         self.required > 0
     }

@@ -90,8 +90,8 @@ fn by(user: Option<&ClusterName>) -> String {
 }
 
 impl PortConflict {
-    /// Describes a taken port, with the running cluster of this user that holds it, if any. `stored` names
-    /// the cluster being started, if it exists already.
+    /// Looks up which of the user's running clusters, if any, holds the taken port. `stored` is the name of the
+    /// cluster being started, or `None` if that cluster is new.
     pub fn new(user_dirs: &UserDirs, stored: Option<ClusterName>, taken: PortTaken) -> Self {
         // The result only adds detail to an error, so clusters that cannot be read are skipped.
         let clusters = list(user_dirs).unwrap_or_default().into_iter();

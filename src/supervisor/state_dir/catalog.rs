@@ -19,9 +19,8 @@ pub fn find(user_dirs: &UserDirs, name: &ClusterName) -> Option<ClusterDir> {
     entry_at(&user_dirs.clusters().join(name.as_str()))
 }
 
-/// Links the name of the cluster in `path` to it, unless the name stands for a cluster already. The cluster
-/// may have been created with another data home. Does nothing if `path` has no cluster. Fails if the link
-/// cannot be created.
+/// Creates the link that lets commands find the cluster in `path` by name. A cluster from another data home lacks
+/// this link. Does nothing if the name is in use or `path` has no cluster. Fails if the link cannot be created.
 pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError> {
     let name = spec_in(path).and_then(|spec| spec.name.parse::<ClusterName>().ok());
     let Some(name) = name.filter(|name| find(user_dirs, name).is_none()) else {

@@ -46,8 +46,8 @@ impl ClaimedDir {
         &self.dir
     }
 
-    /// Ties the cluster's name to the id in its spec. Call this after the first spec was saved. Fails if the
-    /// id file cannot be written.
+    /// Records the cluster's id, so that commands can detect a different cluster in the linked directory. Call this
+    /// after the first spec was saved. Fails if the id file cannot be written.
     pub fn store_id(&self) -> Result<(), DirectoryError> {
         link::store_id(&self.entry)
     }
@@ -166,8 +166,8 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Claims the directory of a cluster. Creates it if there is none. Fails if the cluster is stored elsewhere,
-/// or the directory is foreign or cannot be written.
+/// Tries to lock a cluster's directory, and creates it first if needed. Fails if the cluster is stored outside the
+/// chosen directory, or if the directory holds unrelated files or cannot be written.
 pub fn claim(
     user_dirs: &UserDirs,
     name: &ClusterName,

@@ -27,9 +27,9 @@ const SAVED_QUOTA: &str = "quota.saved";
 const FULL_QUOTA: u64 = (1 << 20) - 1;
 
 impl ClusterDir {
-    /// Changes the files of a node, and says what has changed. Blocks. Fails if the files cannot be changed,
-    /// or if the node has no file of the class that is to be damaged. `None` for a fault that the node
-    /// applies itself.
+    /// Injects a disk fault with blocking I/O, and describes what it damaged or deleted. Returns `None` for a full
+    /// disk or a power loss, which the node simulates itself. Fails on an I/O error, or if there is no file of the
+    /// class to damage.
     pub fn break_disk(&self, node: NodeId, fault: DiskFault) -> io::Result<Option<String>> {
         let dir = self.node_data(node);
         match fault {
@@ -49,8 +49,8 @@ impl ClusterDir {
         Ok(None)
     }
 
-    /// Ends [`DiskFault::Full`]. A quota that the user has set stays or returns. Fails if the file
-    /// cannot be removed.
+    /// Ends [`DiskFault::Full`] and restores the previous disk quota, if any. Keeps a quota that the user set during
+    /// the fault. Fails if a quota file cannot be renamed or removed.
     pub fn free_disk(&self, node: NodeId) -> io::Result<()> {
         let quota = self.node_data(node).join(QUOTA);
         let saved = quota.with_file_name(SAVED_QUOTA);

@@ -41,8 +41,8 @@ pub fn is_stale(entry: &Path) -> bool {
     entry.is_symlink() && (!entry.exists() || has_other_name())
 }
 
-/// Whether the linked directory has another cluster than the one that `up` last found there, such as a
-/// restored backup. Only `up` accepts such a cluster.
+/// Whether the cluster id in the linked directory differs from the id that `up` last recorded, for example after a
+/// backup was restored. Only `up` accepts such a cluster.
 pub fn has_other_id(entry: &Path) -> bool {
     let stored = stored_id(entry).filter(|_| entry.is_symlink());
     stored.is_some_and(|id| spec_in(entry).is_some_and(|spec| spec.id.to_string() != id))

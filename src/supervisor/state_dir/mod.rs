@@ -212,7 +212,8 @@ impl ClusterDir {
             .map_err(io_error("create", &path))
     }
 
-    /// Removes what [`Self::keep_logs`] has left of a cluster. Fails at the first other file.
+    /// Removes the node logs that [`Self::keep_logs`] preserved, then the directory. Fails if it contains other
+    /// files.
     pub fn remove_kept_logs(&self) -> io::Result<()> {
         for node in std::fs::read_dir(&self.path)? {
             let node = node?.path();
@@ -258,9 +259,8 @@ impl ClusterDir {
         }
     }
 
-    /// Like [`Self::load_spec`], but the caller must hold the lock. If only one copy of the spec is
-    /// corrupt, replaces it. If both are, renames the spec and returns an error. Also fails if the spec has
-    /// commands that this user has not stored.
+    /// Loads the spec, and repairs a corrupt copy from the intact one. The caller must hold the lock. If both copies
+    /// are corrupt, renames the spec and fails. Also fails if another user could have written its engine commands.
     pub fn load_or_set_aside(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         match self.load_spec() {
             Err(DirectoryError::Damaged { path, source }) => Err(set_aside(path, source)),

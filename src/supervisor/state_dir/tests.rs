@@ -110,7 +110,7 @@ fn a_spec_round_trips_and_a_damaged_one_is_renamed() {
 }
 
 #[test]
-fn data_without_its_spec_is_not_taken_for_a_new_cluster() {
+fn a_directory_with_node_data_but_no_cluster_spec_cannot_be_claimed() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let claimed = taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());

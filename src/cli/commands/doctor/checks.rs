@@ -125,8 +125,8 @@ fn containers() -> Finding {
     Finding::good("containers", text)
 }
 
-/// Returns findings for the nodes that exited unexpectedly, the partitions without a leader and the operations
-/// that keep being retried, in all running clusters of this user.
+/// Checks all running clusters of this user. Reports nodes that exited unexpectedly, partitions without a leader,
+/// and operations that keep being retried.
 pub async fn outages(user_dirs: &UserDirs) -> Vec<Finding> {
     let mut findings = Vec::new();
     // If the clusters cannot be listed, the check for leftovers reports the error.
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn the_open_file_need_is_the_larger_of_supervisor_and_node() {
+    fn doctor_requires_enough_open_files_for_both_the_supervisor_and_a_node() {
         assert_eq!(files_needed(1), files_needed(3));
         assert!(files_needed(16) > 240 * 5);
         assert!(files_needed(17) > MAX_CONNECTIONS);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_used_by_another_of_our_clusters_is_a_problem_only_for_a_stored_cluster() {
+    fn a_port_held_by_another_cluster_is_a_problem_for_an_existing_cluster_but_not_a_new_one() {
         let conflict = |user: Option<&str>, stored: Option<&str>| PortConflict {
             taken: PortTaken {
                 port: 9092,

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_new_lines_are_read() {
+    fn the_log_reader_returns_each_line_once_and_only_when_it_is_complete() {
         let place = tempfile::tempdir().unwrap();
         let path = place.path().join("node.log");
         let mut file = File::create(&path).unwrap();

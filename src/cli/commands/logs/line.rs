@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_without_a_timestamp_belongs_to_the_one_before() {
+    fn a_log_line_without_a_timestamp_inherits_that_of_the_previous_line() {
         let first = Line::new(NodeId(1), "2026-01-31T12:00:00.5Z  INFO up", "");
         assert_eq!(first.time(), "2026-01-31T12:00:00.5Z");
         let second = Line::new(NodeId(1), "  at src/lib.rs:1", first.time());

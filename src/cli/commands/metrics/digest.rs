@@ -238,12 +238,12 @@ impl Serialize for Latency {
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{shot, story};
+    use super::super::samples::{shot, three_scrapes};
     use super::*;
 
     #[test]
     fn rates_and_latencies_are_computed_over_the_scrape_window() {
-        let figures = digest(&story()).unwrap();
+        let figures = digest(&three_scrapes()).unwrap();
         assert!(figures.ready);
         assert_eq!(figures.role.as_deref(), Some("leader"));
         assert_eq!((figures.led, figures.partitions), (1, 2));
@@ -263,8 +263,8 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_window_reports_the_latency_since_the_node_started() {
-        let figures = digest(&story()).unwrap();
+    fn latency_is_computed_since_node_start_if_no_request_arrived_between_scrapes() {
+        let figures = digest(&three_scrapes()).unwrap();
         let fetch = figures.fetch.latency.unwrap();
         assert_eq!(fetch.over, LatencyScope::SinceStart);
         assert_eq!(figures.fetch.per_s, Some(0.0));
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn rates_ignore_scrapes_from_before_a_restart() {
-        let mut shots = story();
+        let mut shots = three_scrapes();
         shots.push(shot(
             3.0,
             "process_start_time_seconds 500\nchronik_produced_bytes_total 5\n",

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_readme_names_this_cluster() {
+    fn the_exported_readme_contains_the_cluster_name_and_metrics_url() {
         let text = readme("blue", &nodes(9192));
         assert!(
             text.contains("chronik-dev metrics --cluster blue"),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_damaged_manifest_no_differing_file_is_overwritten() {
+    fn an_export_refuses_to_change_existing_files_if_its_manifest_is_corrupt() {
         let home = tempfile::tempdir().unwrap();
         export(home.path(), 9092).unwrap();
         fs::write(home.path().join(MANIFEST), "{").unwrap();

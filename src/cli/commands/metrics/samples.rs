@@ -14,7 +14,7 @@ pub fn shot(seconds: f64, text: &str) -> TimedScrape {
 }
 
 /// Three sample scrapes, a second apart, of a node that appends 2,000 bytes in ten requests and serves no fetch.
-pub fn story() -> Vec<TimedScrape> {
+pub fn three_scrapes() -> Vec<TimedScrape> {
     let scrape = |produced: u32, requests: u32, cpu: f64| {
         format!(
             "\

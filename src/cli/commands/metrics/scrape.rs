@@ -71,9 +71,9 @@ impl Scrape {
         self.samples(name, wanted).count()
     }
 
-    /// The current state, for a metric such as `chronik_metadata_role` that has one sample for each state.
-    /// The sample of the current state is 1, and its `label` contains the state. `None` if no such sample is
-    /// set.
+    /// The value of `label` in the first positive sample of the metric `name`; `None` if there is none.
+    ///
+    /// Use it for a metric such as `chronik_metadata_role`, where only the sample of the current state is 1.
     pub fn chosen(&self, name: &str, label: &str) -> Option<&str> {
         let mut found = self.samples(name, &[]);
         found.find(|sample| sample.value > 0.0)?.label(label)

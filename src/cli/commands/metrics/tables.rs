@@ -201,7 +201,7 @@ mod tests {
         vec![
             NodeDigest {
                 node: NodeId(1),
-                figures: Ok(digest(&samples::story()).unwrap()),
+                figures: Ok(digest(&samples::three_scrapes()).unwrap()),
             },
             NodeDigest {
                 node: NodeId(2),

@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_are_parsed() {
+    fn a_link_cut_is_parsed_from_two_nodes_separated_by_two_dots() {
         let expected = LinkFault::Cut {
             from: NodeId(1),
             to: NodeId(3),

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_line_endings_are_stripped() {
+    fn read_line_strips_lf_and_crlf_and_keeps_empty_lines() {
         let mut input = &b"a\r\n\nb"[..];
         for line in ["a", "", "b"] {
             let read = read_line(&mut input).unwrap();

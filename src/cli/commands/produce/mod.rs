@@ -461,7 +461,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_split_at_the_first_separator() {
+    fn an_input_line_is_split_into_key_and_value_at_the_first_separator() {
         assert_eq!(split(b"a:b:c", b":"), (Some(&b"a"[..]), &b"b:c"[..]));
         assert_eq!(split(b"abc", b"::"), (None, &b"abc"[..]));
         assert_eq!(split(b"abc", b""), (None, &b"abc"[..]));

@@ -157,7 +157,7 @@ impl Args {
         Ok(chosen)
     }
 
-    /// The scenarios that the argument `all` stands for, but that cannot run on this cluster.
+    /// The scenarios that `scenario all` skips because this cluster cannot run them. Empty without `all`.
     pub fn skipped(&self, plan: &RunPlan) -> Vec<SkippedScenario> {
         if !self.names.iter().any(|name| name == "all") {
             return Vec::new();
@@ -177,7 +177,7 @@ impl Args {
     }
 
     /// How long the scenario `chaos` runs. Fails if `--for` is given and `chosen` includes another scenario.
-    pub fn lasting(&self, chosen: &[Scenario]) -> Result<Duration, Failure> {
+    pub fn chaos_duration(&self, chosen: &[Scenario]) -> Result<Duration, Failure> {
         let other = chosen.iter().find(|one| **one != catalog::chaos::SCENARIO);
         match (self.lasting, other) {
             (Some(_), Some(other)) => {
@@ -188,12 +188,13 @@ impl Args {
         }
     }
 
-    /// The record and segment sizes for each run of a scenario.
+    /// The record and segment sizes of `scenario`, with one entry per run.
     ///
-    /// `all --extended` runs the scenarios of plain `all` with the default sizes and again with
-    /// small segments, and the other scenarios only with small segments. `clean-startup` runs only
-    /// with the default sizes. Without `all --extended`, with a size in the arguments, or on a
-    /// cluster that is not new, every scenario runs only with the sizes from the command line.
+    /// These are normally the sizes from the command line. The exception is `all --extended` on a new cluster of
+    /// our own engine, without custom sizes:
+    /// - Extended scenarios run only with small sizes.
+    /// - `clean-startup` runs only with the default sizes.
+    /// - All other scenarios run with both.
     pub fn sizes(&self, scenario: Scenario) -> Vec<SizeChoice> {
         let chosen = self.size != defaults::SCENARIO_SIZE
             || self.options.set.iter().any(|set| set.starts_with(SEGMENTS));
@@ -304,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn all_with_extended_also_runs_with_small_segments() {
+    fn scenario_all_adds_small_segment_runs_with_the_extended_flag() {
         let sizes = |words: &str, scenario| args(words).sizes(scenario);
         let (asked, small) = (SizeChoice::Asked, SizeChoice::Small);
         let all = "all --extended";
@@ -358,7 +359,7 @@ mod tests {
     fn only_chaos_accepts_a_duration() {
         let lasting = |words: &str| {
             let args = args(words);
-            args.lasting(&args.chosen(&plan(&args)).unwrap())
+            args.chaos_duration(&args.chosen(&plan(&args)).unwrap())
         };
         assert_eq!(lasting("chaos --for 5s").unwrap(), Duration::from_secs(5));
         assert_eq!(lasting("chaos").unwrap(), defaults::CHAOS_LASTS);

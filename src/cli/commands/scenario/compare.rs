@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::bar::ProgressLine;
-use super::drive::run_shown;
+use super::drive::run_with_progress;
 use super::result_collector::error;
 use crate::cli::commands::bench;
 use crate::cli::context::cluster::{Cluster, user_dirs};
@@ -125,7 +125,8 @@ async fn measure(
             format!("{name}: {}", scenario.name),
             ProgressLine::new(printer),
         );
-        let (ran, interrupted) = run_shown((&plan, scenario), &title, &mut bar, signals).await?;
+        let (ran, interrupted) =
+            run_with_progress((&plan, scenario), &title, &mut bar, signals).await?;
         if interrupted {
             return Err(Failure::interrupted());
         }

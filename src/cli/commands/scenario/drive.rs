@@ -41,7 +41,7 @@ pub async fn drive(
                 bar.line(&header(scenario.name, printer.stderr));
             }
             let (ran, interrupted) =
-                run_shown((&plan, scenario), &title, &mut bar, &mut signals).await?;
+                run_with_progress((&plan, scenario), &title, &mut bar, &mut signals).await?;
             if scenario == catalog::chaos::SCENARIO {
                 bar.line(&timeline(&ran.report));
             }
@@ -56,9 +56,9 @@ pub async fn drive(
     Ok(results.conclude(printer))
 }
 
-/// Runs one scenario with a progress line. Also returns whether a signal arrived meanwhile. Fails if the run
-/// ends without a report.
-pub async fn run_shown(
+/// Runs one scenario with a progress line. Returns its result, and whether a signal such as Ctrl-C interrupted it.
+/// Fails if the run ends without a report.
+pub async fn run_with_progress(
     (plan, scenario): (&RunPlan, Scenario),
     title: &str,
     bar: &mut ProgressLine,
@@ -118,7 +118,7 @@ fn no_broker_hint(target: &Target) -> String {
     }
 }
 
-/// Converts the error of a run that could not be completed.
+/// Converts the error that aborted a scenario into a CLI error with an exit code and hints.
 pub fn failure(target: &Target, error: ScenarioError) -> Failure {
     match error {
         ScenarioError::Control(error) => error.into(),

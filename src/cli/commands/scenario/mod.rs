@@ -41,7 +41,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     plan.size = args.size as usize;
     plan.seed = args.seed.unwrap_or(plan.seed);
     // Mistakes in the arguments are reported before a cluster that does not answer.
-    args.lasting(&args.chosen(&plan)?)?;
+    args.chaos_duration(&args.chosen(&plan)?)?;
     args.check_outputs()?;
     let target = plan.target.clone();
     let refused = |error| drive::failure(&target, error);
@@ -51,7 +51,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         .iter()
         .try_for_each(|scenario| scenario.check(&plan))
         .map_err(refused)?;
-    plan.lasting = args.lasting(&chosen)?;
+    plan.lasting = args.chaos_duration(&chosen)?;
     // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
     drop(sweep(&user_dirs()));
     // With `--bootstrap`, the disks of the brokers cannot be measured.
@@ -66,11 +66,11 @@ fn settings(args: &Args, plan: &RunPlan) -> Result<Settings, Failure> {
         Target::Fresh(_) => args.options.settings(&plan.engine, None),
         Target::Foreign(..) => args
             .options
-            .refuse_unmet(None)
+            .check_against(None)
             .map(|()| Settings::default()),
         Target::Named(name) => {
             let spec = locate(&user_dirs(), name)?;
-            args.options.refuse_unmet(Some(&spec))?;
+            args.options.check_against(Some(&spec))?;
             // Only the settings of another engine can allow a loss.
             Ok(if spec.engine.has(Capability::OwnSettings) {
                 Settings::default()

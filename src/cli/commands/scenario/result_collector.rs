@@ -31,7 +31,8 @@ impl ResultCollector {
         }
     }
 
-    /// Adds one run, and writes all reports again. Fails if a report cannot be written.
+    /// Adds a run's result, and rewrites the report and the JUnit file if they were requested. Fails on a write
+    /// error.
     pub fn add(&mut self, args: &Args, scenario: Scenario, ran: RunResult) -> Result<(), Failure> {
         let name = scenario.name;
         let named = |warning: String| format!("{name}: {warning}");

@@ -21,8 +21,8 @@ use crate::supervisor::{
 /// Without `--timeout`, `up` then gives up.
 const DURING_FAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Makes a running cluster ready, and prints the READY line. Fails if the request contradicts the cluster, or
-/// the timeout passes.
+/// Runs `up` on a cluster that is already running: starts exited nodes, resumes paused ones, and waits for
+/// readiness. Fails if the options conflict with the cluster's spec, or on a timeout.
 pub async fn attach(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
     let deadline = Instant::now() + request.timeout;
     let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn number_text_and_field_order_are_preserved() {
+    fn rendering_json_preserves_number_literals_and_field_order() {
         let document = raw(
             "{ \"z\": -943305.0469559873,\n \"a b\": [ 1.0, 123456789012345678901234567890 ], \"q\": \"x \\\" y\" }",
         );

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hit_is_a_line_with_its_matches_marked() {
+    fn a_search_hit_is_printed_on_one_line_with_its_matches_highlighted() {
         let hit = json!({
             "_index": "orders", "_partition": 0, "_offset": 7, "_timestamp": 0, "_key": "k\u{1b}[1m",
             "_score": 1.5, "_source": { "n": 1, "user": { "name": "ann b" } },

@@ -31,7 +31,7 @@ pub fn counted(count: u64, noun: &str) -> String {
     }
 }
 
-/// The entry of `names` most similar to `name`. `None` if none exceeds clap's threshold for suggestions.
+/// The entry of `names` most similar to `name`. `None` if no Jaro similarity exceeds 0.7, clap's threshold.
 pub fn similar<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let names = names.map(|other| (strsim::jaro(name, other), other));
     let similar = names.filter(|(similarity, _)| *similarity > 0.7);
@@ -90,7 +90,8 @@ fn fail(printer: &Printer, failure: &Failure) -> u8 {
     failure.exit.code()
 }
 
-/// The JSON output of a command that completed. A check that found a violation has completed, too.
+/// Formats `outcome` as the `--json` output. If it has an error, as after a failed check, the output contains both
+/// the data and the error.
 pub fn envelope(command: &str, outcome: &Outcome) -> String {
     let error = outcome.error.as_deref();
     let exact = outcome.exact.clone();

@@ -52,7 +52,7 @@ impl Style {
         }
     }
 
-    /// With color, even without a terminal.
+    /// A style with color that never redraws lines.
     #[cfg(test)]
     pub fn colored() -> Self {
         Self {
@@ -62,7 +62,7 @@ impl Style {
         }
     }
 
-    /// A terminal without color.
+    /// The style of a terminal without color.
     #[cfg(test)]
     pub fn on_a_terminal() -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Style {
         }
     }
 
-    /// A terminal of this width, without color.
+    /// The style of a terminal that is `columns` wide, without color.
     #[cfg(test)]
     pub fn on_a_terminal_of(columns: u16) -> Self {
         Self {

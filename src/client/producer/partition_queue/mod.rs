@@ -86,10 +86,10 @@ impl PartitionQueue {
         }
     }
 
-    /// Adds a record to the open batch, which is sealed before it exceeds `max_batch` bytes.
+    /// Adds a record to the open batch. Starts a new batch first if the record would exceed `max_batch` bytes.
     ///
-    /// Returns the record's number in the partition, or `None` if the batch is full and cannot be
-    /// sealed because there is no producer id.
+    /// Returns the record's number in this queue. Returns `None` and adds nothing if the batch is full and the queue is
+    /// waiting for a producer id.
     pub fn push(&mut self, record: NewRecord<'_>, at: Instant, max_batch: usize) -> Option<u64> {
         if !self.open.is_empty() && self.open.size() + record.size() > max_batch {
             self.seal();
@@ -174,15 +174,15 @@ impl PartitionQueue {
         self.draining = true;
     }
 
-    /// Removes and returns all sealed batches that are not in flight, and retires the producer id, if any.
-    /// Batches in flight are given up when they fail.
+    /// Removes and returns the sealed batches that wait to be sent. An idempotent producer then needs a new producer
+    /// id. Batches in flight stay in the queue, but are not retried.
     pub fn give_up(&mut self) -> VecDeque<SealedBatch> {
         self.spent = matches!(self.numbering, Numbering::Of(_));
         std::mem::take(&mut self.ready)
     }
 
-    /// Removes and returns all queued batches if none is in flight and the oldest record was due at `due_at` or
-    /// earlier. Otherwise returns none.
+    /// Removes and returns all queued batches if the oldest record's scheduled send time is `due_at` or earlier.
+    /// Removes nothing while a batch is in flight.
     pub fn expire(&mut self, due_at: Instant) -> VecDeque<SealedBatch> {
         let oldest = self.ready.front().map(|batch| batch.due_at);
         let expired = oldest
@@ -205,7 +205,8 @@ impl PartitionQueue {
         self.spent
     }
 
-    /// Whether the queue needs a new producer id. Discards an unusable one once no batch is in flight.
+    /// Whether the queue needs a new producer id. After [`Self::give_up`], this call discards the old id as soon as no
+    /// batch is in flight.
     pub fn wants_identity(&mut self) -> bool {
         if self.spent && self.in_flight.is_empty() {
             self.spent = false;
@@ -225,10 +226,10 @@ impl PartitionQueue {
         self.next_sequence = 0;
     }
 
-    /// Marks the leader as unknown if it is `broker`, which was unreachable or returned an error.
+    /// Marks the leader as unknown after a failed request to `broker`. Does nothing if `broker` is not the leader.
     ///
-    /// `silent` is set after a timeout. Until that time, a metadata response that still names this
-    /// leader with the same epoch is ignored.
+    /// After a timeout, pass a deadline as `silent`. Until then, the queue ignores metadata that names the same leader
+    /// and epoch.
     pub fn lose_leader(&mut self, broker: NodeId, silent: Option<Instant>) {
         if let Route::Known(leader) = self.route
             && leader.node == broker

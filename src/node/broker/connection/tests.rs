@@ -242,7 +242,7 @@ async fn the_number_of_pipelined_requests_is_limited() {
 }
 
 #[tokio::test]
-async fn a_request_without_a_response_is_skipped_and_a_fatal_one_closes_the_connection() {
+async fn a_connection_continues_after_a_request_with_no_response_but_closes_on_a_fatal_error() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"s1", b"e2", b"f3"] {
@@ -281,7 +281,7 @@ async fn a_large_frame_is_echoed_intact() {
 }
 
 #[tokio::test]
-async fn other_protocols_are_rejected() {
+async fn the_broker_closes_a_connection_that_sends_http_tls_or_an_invalid_frame() {
     let bench = bench(default_limits()).await;
     let too_large = (crate::model::defaults::MAX_FRAME_BYTES as u32 + 1).to_be_bytes();
     for garbage in [
@@ -301,7 +301,7 @@ async fn other_protocols_are_rejected() {
 
 /// Clients that know a broker's API versions send no ApiVersions request on a new connection.
 #[tokio::test]
-async fn the_first_request_may_be_large() {
+async fn a_connection_accepts_a_first_request_of_1_mib() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     let large = vec![ECHO; 1 << 20];
@@ -310,7 +310,7 @@ async fn the_first_request_may_be_large() {
 }
 
 #[tokio::test]
-async fn a_connection_without_a_timely_valid_first_request_is_closed() {
+async fn a_connection_is_closed_if_its_first_request_is_not_complete_in_time() {
     let bench = bench(Limits {
         first_frame_deadline: Duration::from_millis(20),
         ..default_limits()
@@ -479,7 +479,7 @@ async fn shutdown_finishes_in_flight_requests_and_starts_no_new_ones() {
 }
 
 #[tokio::test]
-async fn shutdown_has_a_timeout() {
+async fn shutdown_closes_a_connection_whose_request_exceeds_the_drain_timeout() {
     let mut bench = bench(Limits {
         drain: Duration::from_millis(20),
         ..default_limits()

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn only_some_configs_of_brokers_can_be_changed() {
+    fn altering_a_broker_config_rejects_read_only_keys_and_invalid_values() {
         let code = |name, value| {
             let checked = checked_value(BROKER, name, Some(&text(value)));
             checked.map_or_else(|error| error.code.code(), |_| 0)

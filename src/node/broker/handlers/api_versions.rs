@@ -58,7 +58,7 @@ fn with_features(version: i16, response: ApiVersionsResponse) -> ApiVersionsResp
 
 /// Response to an unsupported version of ApiVersions, encoded as version 0. It contains the
 /// supported versions of ApiVersions, so that the client can retry with one of them.
-pub fn too_new() -> ApiVersionsResponse {
+pub fn unsupported_version() -> ApiVersionsResponse {
     let own = SUPPORTED_APIS
         .iter()
         .filter(|row| row.key == ApiKey::ApiVersions);
@@ -109,7 +109,7 @@ mod tests {
                 handle(version, &named("", "")),
             ];
             // This response always has a body of version 0.
-            answers.extend((version == 0).then(too_new));
+            answers.extend((version == 0).then(unsupported_version));
             answers.into_iter().map(ResponseKind::ApiVersions).collect()
         });
     }
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_version_of_transactions_is_a_finalized_feature() {
+    fn api_versions_reports_transaction_version_2_as_finalized_from_v3() {
         for version in 0..=4 {
             let answer = handle(version, &named("a", "1"));
             let levels = answer.finalized_features.iter();
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_software_name_is_refused_since_version_3() {
+    fn api_versions_rejects_an_invalid_client_software_name_or_version_from_v3() {
         for bad in ["", "-a", "a-", "a b", "a\n", "ü"] {
             assert_eq!(handle(3, &named(bad, "1")).error_code, 42, "{bad:?}");
             assert_eq!(handle(3, &named("a", bad)).error_code, 42, "{bad:?}");
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn an_unsupported_version_gets_only_the_api_versions_range() {
-        let answer = too_new();
+        let answer = unsupported_version();
         assert_eq!(answer.error_code, 35);
         assert_eq!(answer.api_keys.len(), 1);
         assert_eq!(answer.api_keys[0].api_key, 18);

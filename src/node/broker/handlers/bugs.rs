@@ -19,7 +19,7 @@ use crate::protocol::records::{self, BatchHeader};
 
 /// Returns the partition to append to and the batch to append. Both are as requested, unless the planted bug
 /// `last-record-dropped`, `value-corrupted` or `wrong-partition` changes them.
-pub fn produced(
+pub fn corrupt_append(
     cluster: &Cluster,
     requested: Arc<Partition>,
     batch: Bytes,
@@ -74,7 +74,7 @@ fn is_idempotent(batch: &[u8]) -> bool {
 
 /// Returns the batches for a fetch response: unchanged, unless the planted bug `fetch-skips-a-batch`,
 /// `fetch-repeats-a-batch` or `torn-read` drops or repeats one.
-pub fn fetched(batches: Bytes, isolation: Isolation) -> Bytes {
+pub fn corrupt_fetch(batches: Bytes, isolation: Isolation) -> Bytes {
     static ANSWERS: TriggerCounter = TriggerCounter::new();
     let tears = planted(Bug::TornRead) && isolation == Isolation::ReadCommitted && !is_restarted();
     if !planted(Bug::FetchSkipsABatch) && !planted(Bug::FetchRepeatsABatch) && !tears {
@@ -101,9 +101,10 @@ fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition
     led.max_by_key(|other| other.topic() == requested.topic())
 }
 
-/// Whether the planted bug `consumers-starve` or `passive-followers` withholds all records from a fetch. The former
-/// spares fetches with `min_bytes` up to 1, such as the final reads of a scenario.
-pub fn starves(serving: ServingRole, min_bytes: i32) -> bool {
+/// Whether a planted bug makes this fetch return no records. `passive-followers` affects all fetches from followers.
+/// `consumers-starve` affects leaders from epoch 2 on, but only if `min_bytes` is above 1, so that the final reads of a
+/// scenario succeed.
+pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
     match serving {
         ServingRole::Leader { epoch } => {
             planted(Bug::ConsumersStarve) && min_bytes > 1 && epoch >= 2
@@ -124,7 +125,7 @@ pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
 
 /// Returns the offsets for a produce response: unchanged, unless the planted bug `offset-off-by-one-after-restart` adds
 /// 1 to the base offset.
-pub fn acked(appended: Appended) -> Appended {
+pub fn reported_offsets(appended: Appended) -> Appended {
     let off = planted(Bug::OffsetOffByOneAfterRestart) && is_restarted();
     Appended {
         base_offset: appended.base_offset + i64::from(off),

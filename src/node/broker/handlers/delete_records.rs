@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn records_can_be_deleted_only_from_topics_with_retention() {
+    fn delete_records_rejects_compact_only_and_internal_topics() {
         let mut fixture = Fixture::new();
         for topic in ["a", "compacted", "both", "__consumer_offsets"] {
             fixture.topic(topic, 1);

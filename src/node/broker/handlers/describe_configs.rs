@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_lists_every_key_with_its_source() {
+    fn describe_configs_lists_every_topic_config_with_its_source_and_synonyms() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         fixture.config("a", "cleanup.policy", "compact");
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_lists_the_defaults_of_topics_and_its_own_listener() {
+    fn describe_configs_for_a_broker_includes_topic_defaults_and_its_advertised_listener() {
         let result = describe_one(&Fixture::new(), resource(BROKER, "2"));
         let value = |name| find(&result, name).value.clone().unwrap().to_string();
         assert_eq!(value("default.replication.factor"), "3");

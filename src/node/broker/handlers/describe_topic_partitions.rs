@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_cursor_is_an_error_of_each_topic() {
+    fn an_invalid_cursor_returns_invalid_request_for_each_requested_topic() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         for (name, partition) in [("b", 0), ("a", -1)] {

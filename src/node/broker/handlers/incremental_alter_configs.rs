@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn each_config_operation_is_validated() {
+    fn incremental_alter_configs_rejects_invalid_values_and_list_operations_on_non_lists() {
         let list = |words: &str| ListChange {
             words: words.to_owned(),
             default: "delete".to_owned(),

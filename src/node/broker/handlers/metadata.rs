@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn null_requests_all_topics_and_an_empty_list_none_except_in_version_0() {
+    fn a_null_topic_list_selects_all_topics_and_an_empty_list_selects_none_after_v0() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         fixture.topic("__consumer_offsets", 1);

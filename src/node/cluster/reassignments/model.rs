@@ -330,11 +330,11 @@ fn check(ids: MemberIds) -> impl Checker<MemberIds> {
 }
 
 #[test]
-fn a_move_away_and_back_loses_no_committed_entry() {
+fn reassigning_a_replica_away_and_back_loses_no_committed_entry() {
     check(MemberIds::New).assert_properties();
 }
 
 #[test]
-fn a_returning_replica_with_its_former_id_loses_committed_entries() {
+fn reusing_the_member_id_of_a_removed_replica_can_lose_committed_entries() {
     check(MemberIds::Reused).assert_any_discovery(NOTHING_LOST);
 }

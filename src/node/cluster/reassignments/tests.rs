@@ -37,7 +37,7 @@ fn members(partition: &PartitionImage, voters: &[u64], learners: &[u64]) -> Memb
 }
 
 #[test]
-fn a_move_adds_all_new_voters_before_it_removes_one() {
+fn a_reassignment_adds_all_new_voters_before_it_removes_an_old_one() {
     let partition = moving(&[1, 2, 3], &[3, 4, 5]);
     let step = |voters, learners, me| {
         next_step(
@@ -56,7 +56,7 @@ fn a_move_adds_all_new_voters_before_it_removes_one() {
 }
 
 #[test]
-fn a_canceled_move_restores_the_voters_and_leaves_no_learner() {
+fn a_canceled_reassignment_adds_the_original_replicas_back_and_removes_new_learners() {
     let mut partition = moving(&[1, 2, 3], &[1, 4]);
     partition.move_to(&partition.original(), 8);
     let step = |voters, learners| {
@@ -73,7 +73,7 @@ fn a_canceled_move_restores_the_voters_and_leaves_no_learner() {
 }
 
 #[test]
-fn a_move_does_not_end_in_a_joint_membership() {
+fn a_reassignment_does_not_complete_during_joint_consensus() {
     let partition = moving(&[1, 2, 3], &[1]);
     let joint = Members {
         is_joint: true,
@@ -83,7 +83,7 @@ fn a_move_does_not_end_in_a_joint_membership() {
 }
 
 #[test]
-fn only_a_canceled_reassignment_proceeds_while_a_target_replica_is_down() {
+fn a_reassignment_needs_all_target_replicas_up_but_a_cancellation_only_a_majority() {
     let mut partition = moving(&[1, 2, 3], &[1, 2, 4]);
     let members = members(&partition, &[1, 2, 3], &[4]);
     let required = |partition: &PartitionImage, down: &[u64]| {
@@ -103,7 +103,7 @@ fn only_a_canceled_reassignment_proceeds_while_a_target_replica_is_down() {
 }
 
 #[test]
-fn a_move_does_not_wait_for_an_extra_voter_that_is_down() {
+fn a_reassignment_does_not_wait_for_a_down_voter_outside_the_target_replica_list() {
     let mut partition = moving(&[1], &[1]);
     let target = Assignment {
         extra_voter: Some(NodeId(2)),

@@ -76,11 +76,11 @@ impl RecoveringReplica {
         terms.max().unwrap_or(0)
     }
 
-    /// The term and log end that this replica must recover to, according to the other voters' reports. `None` if a
-    /// report is missing, or if too few of these voters know where their logs ended and the group is not new.
+    /// The term and log end that this replica must recover to, computed from the other voters' reports.
     ///
-    /// Every report is needed, because a voter that has not reported may be a leader that still counts acknowledgments
-    /// from before this replica lost entries.
+    /// `None` until all other voters have reported: a missing one may be a leader that still counts this replica's acks
+    /// for lost entries. Unless the group is new, also `None` until every majority with this replica includes another
+    /// voter that knows its own log end.
     pub fn conclusion(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
         let complete = self.reports.values().filter(|report| report.knows_end());
@@ -150,8 +150,8 @@ impl RecoveringReplica {
         })
     }
 
-    /// Returns the furthest end of the logs that the voters still have. Used only if the user accepts
-    /// that all entries after it are lost. `None` until all other voters have reported.
+    /// A recovery target at the end of the most up-to-date remaining log. Later entries are lost, so the user must have
+    /// accepted data loss. `None` until all other voters have reported.
     pub fn best_copy(&self) -> Option<RecoveryTarget> {
         let lasts = self.reports.values().map(|report| report.last);
         let end = lasts.chain([self.own.last]).max().flatten();
@@ -163,11 +163,10 @@ impl RecoveringReplica {
         })
     }
 
-    /// The new term in which this replica must make all members voters, because no member can be elected. `None` if one
-    /// can, if a report is missing, or if this replica does not certainly have the best log.
+    /// If no member can win an election, the replica with the most up-to-date log makes all members voters. Returns the
+    /// new term for that change if this is that replica and all reports have arrived. Otherwise returns `None`.
     ///
-    /// No member can be elected when all logs are empty, when a learner has the longest one, or when a damaged one
-    /// names voters that have left.
+    /// No member can win if all logs are empty, a learner has the longest log, or a damaged log lists former voters.
     pub fn term_to_force_voters(&self) -> Option<u64> {
         let me = self.own.member.node();
         let is_behind = |(node, report): (&NodeId, &ReplicaReport)| {
@@ -226,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_of_two_replicas_with_equal_logs_forces_a_new_membership() {
+    fn the_lower_node_id_forces_a_membership_change_when_both_logs_are_empty() {
         let [one, two] = [1, 2].map(|node| report(node, None, RecoveryState::Complete));
         assert_eq!((forces(&one, &two), forces(&two, &one)), (Some(6), None));
     }

@@ -83,8 +83,11 @@ pub fn is_all_unknown(checked: &[Result<OffsetChange, ResponseError>]) -> bool {
     checked.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
 }
 
-/// The error code of one partition in an offset commit, from its validation (`checked`) and the write (`stored`).
-/// `NotCoordinator` and `CoordinatorLoadInProgress` take precedence, because this node may not know the topic yet.
+/// The error code of one partition in an offset commit: its validation error (`checked`), or else the result of the
+/// write (`stored`).
+///
+/// Any write error overrides `OffsetMetadataTooLarge`. `NotCoordinator` and `CoordinatorLoadInProgress` override every
+/// validation error, because this node may not know the topic yet.
 pub fn commit_code(
     checked: &Result<OffsetChange, ResponseError>,
     stored: Result<(), ResponseError>,

@@ -70,7 +70,7 @@ impl StateMachine for Coordinator {
                 match record.transaction {
                     Some(producer) => {
                         let offsets = self.group_or_new(&group, now).offsets_mut();
-                        offsets.apply_later(producer, change);
+                        offsets.add_pending(producer, change);
                     }
                     None => self.replay_offset(&group, change, mode, now),
                 }

@@ -124,7 +124,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether the offsets have been checked for deleted topics at this index of the metadata log.
+    /// Whether [`Self::purge_topics`] last ran with the metadata image at log index `applied`.
     pub fn is_purged_at(&self, applied: u64) -> bool {
         self.purged_at == Some(applied)
     }

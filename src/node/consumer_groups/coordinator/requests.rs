@@ -14,7 +14,8 @@ use crate::node::coordinator::records::LogRecord;
 use crate::node::planted_bugs;
 
 impl Coordinator {
-    /// Handles JoinGroup. A member without an id may create the group.
+    /// Handles JoinGroup. Creates an unknown group if the request has no member id. With a member id, a request for an
+    /// unknown group gets `UnknownMemberId`.
     pub fn join(&mut self, id: &str, join: JoinRequest, effects: &mut Effects) {
         if let Err(code) = self.check_member_bytes(&join) {
             return effects.refuse_join(join.request, code, &join.member_id);

@@ -268,8 +268,11 @@ impl ConsumerGroup {
         joined
     }
 
-    /// Responds to a static member's JoinGroup after the write of its new id: with `joined`, or the error in `result`.
-    /// Does nothing if the member no longer waits, or if the write succeeded but a rebalance has started.
+    /// Completes the JoinGroup of a restarted static member. `result` is the outcome of storing its new member id: the
+    /// member gets `joined` on success, and the error otherwise.
+    ///
+    /// Sends nothing if the member no longer waits. If a rebalance has started, a successful response is left to the
+    /// end of the join phase.
     pub fn static_rejoined(
         &mut self,
         request: RequestId,
@@ -299,7 +302,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// JoinGroup response for a member of this generation.
+    /// Builds the successful JoinGroup response for the member `id`. Only the group leader gets the member list.
     pub fn joined(&self, id: &str) -> JoinAccepted {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let joined_member = |member: &Member| JoinedMember {

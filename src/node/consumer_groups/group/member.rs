@@ -102,8 +102,8 @@ impl Member {
         matches!(self.waiting, PendingRequest::Join(_))
     }
 
-    /// When the member is removed if it sends no further request; `None` while it waits for a
-    /// response. A new member always has a deadline, because its client may be gone.
+    /// When the member's session expires. `None` while it waits for a JoinGroup or SyncGroup response. A member that
+    /// joins for the first time expires even while it waits, because its client may be gone.
     pub fn deadline(&self) -> Option<Instant> {
         let waits_for_us = self.waiting != PendingRequest::Nothing && !self.is_new;
         (!waits_for_us).then_some(self.expires)

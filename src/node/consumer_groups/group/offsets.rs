@@ -54,8 +54,8 @@ impl GroupOffsets {
         &self.committed
     }
 
-    /// The committed `(topic, partition, offset)` entries that no in-flight change or open transaction may replace. The
-    /// offset cleanup changes only these, because its records could otherwise overwrite a newer commit.
+    /// The committed `(topic, partition, offset)` entries, except for partitions with an in-flight write or an open
+    /// transaction. The offset cleanup must skip those partitions, or it could overwrite a newer commit.
     pub fn settled(&self) -> impl Iterator<Item = (&str, i32, &OffsetValue)> {
         let all = self.committed.iter().flat_map(|(topic, partitions)| {
             let partitions = partitions.iter();
@@ -80,8 +80,8 @@ impl GroupOffsets {
         self.pending.contains_key(&producer)
     }
 
-    /// Adds an offset that is in the log and becomes visible at the end of a transaction.
-    pub fn apply_later(&mut self, producer: i64, change: OffsetChange) {
+    /// Keeps an offset as pending until the transaction of `producer` ends. It becomes visible only on a commit.
+    pub fn add_pending(&mut self, producer: i64, change: OffsetChange) {
         if let Some(value) = change.value {
             self.last_pending += 1;
             let number = self.last_pending;
@@ -113,7 +113,7 @@ impl GroupOffsets {
         }
     }
 
-    /// Every topic and partition for which the log may hold an offset.
+    /// Every `(topic, partition)` with a committed offset, an in-flight write or an open transaction, sorted.
     pub fn partitions_in_log(&self) -> Vec<(String, i32)> {
         let committed = self.committed.iter().flat_map(|(topic, partitions)| {
             partitions
@@ -128,7 +128,8 @@ impl GroupOffsets {
         all
     }
 
-    /// Whether a commit or a deletion has succeeded, or a transaction has ended.
+    /// Whether an offset commit or deletion has ever succeeded in this group, or a transaction has ended in it. The
+    /// coordinator then keeps the group until it expires or is deleted, even without members and offsets.
     pub fn was_used(&self) -> bool {
         self.was_used
     }
@@ -168,13 +169,14 @@ impl GroupOffsets {
             }
             match producer {
                 _ if stored.is_err() => {}
-                Some(producer) => self.apply_later(producer, change),
+                Some(producer) => self.add_pending(producer, change),
                 None => self.apply(change),
             }
         }
     }
 
-    /// Applies a change that is in the log. It replaces earlier offsets of open transactions, too.
+    /// Sets or deletes a committed offset after its record is stored. Offsets that open transactions wrote earlier for
+    /// the partition will no longer take effect.
     pub fn apply(&mut self, change: OffsetChange) {
         self.replace(change, self.last_pending);
     }

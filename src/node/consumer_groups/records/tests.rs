@@ -67,7 +67,7 @@ fn unknown_tagged_fields_are_skipped() {
 }
 
 #[test]
-fn a_long_string_has_a_two_byte_length() {
+fn an_offset_value_with_4096_bytes_of_metadata_round_trips() {
     let value = OffsetValue {
         metadata: "x".repeat(4096),
         ..offset(5, None)
@@ -151,7 +151,7 @@ fn an_empty_group_has_null_protocol_and_leader() {
 }
 
 #[test]
-fn the_oldest_group_value_is_read() {
+fn a_version_zero_group_value_is_decoded_with_defaults_for_newer_fields() {
     let version_0 = b"\x00\x00\x00\x08consumer\x00\x00\x00\x03\x00\x05range\x00\x01m\
         \x00\x00\x00\x01\x00\x01m\x00\x01c\x00\x02/h\x00\x00\x27\x10\
         \x00\x00\x00\x02\x01\x02\x00\x00\x00\x01\x03";

@@ -63,7 +63,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         loop {
             // After an error, the driver reads the same records again when the high watermark moves
             // or when this replica becomes the leader.
-            let _ = self.read_on(standby).await;
+            let _ = self.replay_new_records(standby).await;
             moved(&mut offsets).await;
         }
     }
@@ -94,7 +94,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         let partition = self.log.group().partition;
         let began = Instant::now();
         let mut retry = Retry::default();
-        while let Err(error) = self.read_on(&mut standby).await {
+        while let Err(error) = self.replay_new_records(&mut standby).await {
             retry.record_failure("load the coordinator", self.log.group(), error);
             tracing::warn!(partition, %error, "cannot load {}; will retry", M::CONTENT);
             tokio::time::sleep(limits::LOAD_RETRY).await;

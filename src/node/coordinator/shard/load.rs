@@ -32,7 +32,10 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 
     /// Replays into `standby` the records that it lacks, up to the high watermark. Fails if the log cannot be read or a
     /// batch cannot be decoded.
-    pub async fn read_on(&self, standby: &mut StandbyCoordinator<M>) -> Result<(), ResponseError> {
+    pub async fn replay_new_records(
+        &self,
+        standby: &mut StandbyCoordinator<M>,
+    ) -> Result<(), ResponseError> {
         while standby.next < self.log.offsets().high_watermark {
             let chunk = self.read(standby.next).await?;
             let tombstones_upto = self.log.offsets().tombstones_upto;

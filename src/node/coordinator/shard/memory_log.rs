@@ -81,7 +81,7 @@ impl MemoryLog {
     }
 
     /// From now on the high watermark moves without notifying its watchers.
-    pub fn hide_movement(&self) {
+    pub fn mute_high_watermark_updates(&self) {
         self.still.store(true, Ordering::Relaxed);
     }
 

@@ -83,7 +83,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// The state of a producer's transaction on this partition, for [`super::OpenTransaction`].
+    /// Captures the producer's transaction state on this partition. An append with this guard fails if a transaction
+    /// marker of the producer was written in between (KIP-890).
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         self.log.transaction_guard(producer_id)
     }

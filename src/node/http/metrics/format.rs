@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn openmetrics_is_accepted_by_name() {
+    fn an_accept_header_that_names_openmetrics_selects_it() {
         assert_eq!(
             asked(&["application/openmetrics-text"]),
             Format::OpenMetrics
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn other_accept_headers_get_the_classic_format() {
+    fn the_classic_format_is_used_unless_the_client_asks_for_openmetrics_1_0() {
         for accept in [
             &[][..],
             &["*/*"],

@@ -133,11 +133,11 @@ impl Campaign {
         }
     }
 
-    /// Waits for the result of an election that another node has started, once per term.
+    /// Postpones this node's campaign if another node is a candidate in `term`, so as not to depose the winner. Does so
+    /// once per term.
     ///
-    /// `confirmed_term` is the last term whose election is over. If `term` is higher, and this node
-    /// has not campaigned in it, another node has. This node may have voted for that candidate, and
-    /// a campaign against it would only depose the winner.
+    /// Another node is a candidate if this node has not campaigned in `term`, and `term` is above `confirmed_term`, the
+    /// last term whose election is over.
     pub fn back_off(&mut self, term: u64, confirmed_term: u64, now: Instant, jitter: f64) {
         if term > self.term.max(confirmed_term) {
             self.term = term;
@@ -146,8 +146,8 @@ impl Campaign {
         }
     }
 
-    /// Resets the backoff between elections if a voter is reachable again. Earlier elections may have lacked its vote,
-    /// and a voter with a shorter log waits for this node's campaign.
+    /// Resets the election backoff when a voter becomes reachable again, because the next campaign may win with its
+    /// vote.
     pub fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
         let reached = view.reached();
         if self.elections > 0 && !reached.is_subset(&self.reached) {
@@ -189,8 +189,8 @@ impl Campaign {
         }
     }
 
-    /// Sets the time limit for the log positions of the other voters. The election task calls this
-    /// when this node itself has noticed the loss of the leader.
+    /// Sets the deadline by which the other voters must send their last log positions. Keeps an existing deadline.
+    /// Called when this node notices the loss of the leader.
     pub fn start_exchange(&mut self, now: Instant, view: &VoterView<'_>) {
         let exchange = match view.leader {
             LastLeader::Unknown => FIRST_EXCHANGE,
@@ -199,8 +199,7 @@ impl Campaign {
         self.decide_at.get_or_insert(now + exchange);
     }
 
-    /// Returns the reached voters to which this node has to send its last log position, each voter
-    /// once.
+    /// Returns the reachable voters that still need this node's last log position, and marks them as notified.
     pub fn peers_to_notify(&mut self, view: &VoterView<'_>) -> Vec<NodeId> {
         let reached = view.reached().into_iter();
         reached
@@ -208,9 +207,9 @@ impl Campaign {
             .collect()
     }
 
-    /// Whether the election task can drop this state while there is no reason to campaign. Log
-    /// positions that arrive before this node notices the loss of the leader are kept for
-    /// [`RETRY`].
+    /// Whether this state can be dropped, given that this node has no reason to campaign. True once
+    /// [`Self::start_exchange`] has run or the state is [`RETRY`] old. The wait preserves log positions that arrive
+    /// before this node notices the loss of the leader.
     pub fn is_over(&self, now: Instant) -> bool {
         self.decide_at.is_some() || now >= self.since + RETRY
     }

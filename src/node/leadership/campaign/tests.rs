@@ -111,7 +111,7 @@ impl Links {
 }
 
 #[test]
-fn one_way_cuts_replace_the_leader_exactly_when_it_cannot_commit() {
+fn a_voter_may_campaign_exactly_when_it_reaches_a_majority_and_the_leader_does_not() {
     for links in Links::every_set() {
         for (leader, me) in VOTERS.iter().flat_map(|a| VOTERS.map(|b| (*a, b))) {
             let reached_by = |a: NodeId| {
@@ -263,7 +263,7 @@ fn replica_order_breaks_ties_between_equal_logs() {
 }
 
 #[test]
-fn a_later_replica_delays_its_campaign_for_an_earlier_one_that_has_not_responded() {
+fn a_voter_delays_its_campaign_for_a_preferred_replica_with_an_unknown_log_position() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (2, peer(true, &[2, 3]))]);
     let mut second = opened(now);

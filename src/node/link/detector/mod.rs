@@ -234,7 +234,7 @@ impl Detector {
         reached.map(|(id, _)| *id)
     }
 
-    /// The longest recent delay of this node's timer.
+    /// The longest delay of this node's timer in the current and the previous [`LATENESS_PERIOD`].
     pub fn worst_lateness(&self) -> Duration {
         self.lateness.current.max(self.lateness.previous)
     }
@@ -244,7 +244,7 @@ impl Detector {
         self.peers.get(&peer)?.last_ping_at
     }
 
-    /// Applies an event of peer `id`, and returns whether to publish, ping or redial. Ignores unknown peers.
+    /// Updates the state of peer `id` with `event`, and returns what the caller must do next. Ignores unknown peers.
     pub fn on(&mut self, id: NodeId, now: Instant, event: PeerEvent) -> PeerEventEffects {
         let own_lateness = self.worst_lateness();
         let Some(peer) = self.peers.get_mut(&id) else {
@@ -265,8 +265,8 @@ impl Detector {
         effects
     }
 
-    /// Called when the timer fires. Moves deadlines if the timer was late, checks ping timeouts,
-    /// and returns when to call again.
+    /// Handles a timer tick: marks peers as down whose pings have timed out. A late tick first extends their timeouts.
+    /// Returns what the caller must do next, and when to call again.
     pub fn wake(&mut self, now: Instant) -> TimerEffects {
         let late = now.saturating_duration_since(self.next_wake);
         self.lateness.add(now, late);

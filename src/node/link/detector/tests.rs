@@ -121,7 +121,7 @@ fn a_local_timer_delay_extends_the_timeout_of_later_pings_too() {
 }
 
 #[test]
-fn timer_delays_are_reported_temporarily_and_long_pauses_are_ignored() {
+fn the_detector_reports_its_longest_recent_timer_delay_but_not_process_pauses() {
     let mut bench = Bench::linked();
     let mut delay = |ms| {
         bench.now = bench.detector.next_wake + Duration::from_millis(ms);
@@ -254,7 +254,7 @@ fn an_unanswered_dial_does_not_mark_the_peer_down() {
 }
 
 #[test]
-fn a_failed_dial_also_marks_the_peer_down_if_the_inbound_stream_was_lost_first() {
+fn a_peer_is_down_after_a_lost_inbound_stream_a_lost_outbound_one_and_a_failed_dial() {
     let mut bench = Bench::linked();
     let effects = bench.on(PeerEvent::AcceptedLost);
     assert!(
@@ -447,7 +447,7 @@ impl Bench {
 
 proptest! {
     #[test]
-    fn a_changed_table_is_always_published(steps in steps()) {
+    fn the_detector_publishes_every_change_of_the_peer_table(steps in steps()) {
         let mut bench = Bench::new();
         for step in steps {
             let before = bench.detector.table();

@@ -78,7 +78,7 @@ async fn closes(identity: impl FnOnce(&Plan) -> LocalIdentity, ping: &'static [u
 }
 
 #[tokio::test]
-async fn only_authentic_pings_are_read() {
+async fn a_malformed_ping_or_a_wrong_secret_closes_the_ping_connection() {
     let peer = |plan: &Plan| LocalIdentity::new(&plan.spec(2), BootId(20));
     let stranger = |plan: &Plan| {
         let mut spec = plan.spec(2);

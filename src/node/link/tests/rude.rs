@@ -157,7 +157,7 @@ async fn a_call_without_a_hello_is_rejected_with_a_reason() {
 }
 
 #[tokio::test]
-async fn a_connection_allows_one_hello_and_closes_with_its_stream() {
+async fn a_connection_rejects_a_second_stream_after_its_first_one_ends() {
     let mut rude = RawPeer::new().await;
     let mut request = Request::new(tokio_stream::empty::<Batch>());
     let metadata = request.metadata_mut();
@@ -169,7 +169,7 @@ async fn a_connection_allows_one_hello_and_closes_with_its_stream() {
 }
 
 #[tokio::test]
-async fn a_newer_dial_replaces_the_stream_and_an_older_one_is_rejected() {
+async fn a_link_accepts_a_newer_connection_attempt_and_rejects_an_older_one() {
     let plan = Plan::new(2);
     let link = PeerLink::new(plan.spec(1).peers[0].clone());
     let hello = |boot, attempt| super::super::hello::PeerHello {

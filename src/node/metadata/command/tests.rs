@@ -96,7 +96,7 @@ fn a_topic_grows_to_the_largest_requested_partition_count() {
 }
 
 #[test]
-fn configs_are_altered_in_the_current_image() {
+fn alter_configs_updates_an_existing_topic_and_rejects_an_unknown_one() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 1);
     let id = orders.id;

@@ -72,8 +72,8 @@ impl Compaction {
         }
     }
 
-    /// Starts a compaction pass if one is due; otherwise a leader may propose the next plan. Called every second.
-    /// `term` is set while this replica leads and accepts appends. `stable` is the last stable offset.
+    /// Called every second. Starts a compaction pass if one is due. Otherwise a leader may propose how far to compact
+    /// next. `term` is set while this replica leads and accepts appends. `stable` is the last stable offset.
     pub fn tick(&mut self, configs: &TopicConfigs<'_>, term: Option<u64>, stable: i64) {
         self.release_entries();
         if self.is_running() {

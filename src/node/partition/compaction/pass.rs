@@ -21,7 +21,7 @@ use crate::protocol::records::{self, BatchHeader, Batches, KeyedRecord};
 /// How many bytes of batches are read at once.
 const READ_BYTES: usize = 1 << 20;
 
-/// Whether a compaction pass is needed: the log is not yet compacted up to the offsets in its plan.
+/// Whether compaction or tombstone removal has not yet reached the offsets that the leader has planned.
 pub fn is_due(log: &GroupLog) -> bool {
     let plan = log.compaction_plan();
     let (upto, tombstones_upto) = progress(log);
@@ -35,7 +35,7 @@ fn progress(log: &GroupLog) -> (i64, i64) {
     (upto.max(log.log_start()), tombstones_upto)
 }
 
-/// Compacts the log as far as its plan says. Fails if a segment cannot be read or written.
+/// Compacts the log up to the offsets that the leader has planned. Fails if a segment cannot be read or written.
 pub fn run(log: &GroupLog, producers: &SharedProducers, segment_bytes: u64) -> io::Result<()> {
     while is_due(log) {
         run_round(log, producers, segment_bytes)?;

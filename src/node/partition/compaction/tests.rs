@@ -171,7 +171,7 @@ fn found(records: &[(i64, &str, Option<&str>)]) -> Vec<(i64, String, Option<Stri
 }
 
 #[test]
-fn the_last_record_of_each_key_stays() {
+fn compaction_keeps_only_the_last_record_of_each_key() {
     let dir = tempfile::tempdir().unwrap();
     let (storage, mut replica) = Replica::open(dir.path());
     replica.append(plain(&[
@@ -219,7 +219,7 @@ fn a_tombstone_is_removed_after_the_records_that_it_deletes() {
 }
 
 #[test]
-fn a_marker_stays_as_long_as_a_record_of_its_transaction() {
+fn compaction_keeps_a_marker_until_all_records_of_its_transaction_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     let (_storage, mut replica) = Replica::open(dir.path());
     let of = |id| BatchBuilder::new().producer(id, 0, 0).transactional();

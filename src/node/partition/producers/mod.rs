@@ -184,8 +184,8 @@ impl ProducerTable {
         })
     }
 
-    /// Whether the batches between a producer's last one and `key` may be among the records that were lost
-    /// from the offset `loss` on.
+    /// Whether data loss can explain a sequence gap before the batch `key`. `loss` is the first lost offset. True if
+    /// the producer's last known batch is below `loss` and the producer has not already passed `key`.
     pub fn may_have_lost_batches(&self, key: &BatchKey, loss: i64) -> bool {
         self.by_id.get(&key.producer).is_some_and(|known| {
             let last = known.batches.back();
@@ -295,8 +295,8 @@ impl ProducerTable {
         self.transactions.encode(out);
     }
 
-    /// Appends each producer's `idle_since`. Older versions did not write it; their producers are idle from
-    /// the next clock entry on.
+    /// Appends to `out` the time at which each producer became idle. Tables from older versions lack these times;
+    /// there, idle time starts at the next [`Self::set_time`].
     pub fn encode_idle_times(&self, out: &mut BytesMut) {
         for producer in self.by_id.values() {
             out.put_i64(producer.idle_since);

@@ -22,7 +22,7 @@ fn check(producers: &ProducerTable, key: &BatchKey) -> Result<SequenceCheck, Res
 }
 
 #[test]
-fn a_retry_gets_the_originals_offset() {
+fn a_duplicate_batch_gets_the_offset_of_the_original_batch() {
     let producers = noted(&[(0, 4), (5, 9)]);
     assert_eq!(
         check(&producers, &key(0, 4)),
@@ -67,7 +67,7 @@ fn an_unknown_producer_must_start_at_sequence_0_unless_its_state_may_have_expire
 }
 
 #[test]
-fn a_sequence_gap_is_rejected_for_a_known_producer_of_any_age() {
+fn a_sequence_gap_is_rejected_once_the_producer_has_an_applied_or_in_flight_batch() {
     let producers = noted(&[(50, 54)]);
     let check = |key, flying: &[BatchKey]| producers.check(&key, flying.iter(), 8);
     assert_eq!(check(key(50, 54), &[]), Ok(SequenceCheck::Duplicate(150)));
@@ -164,7 +164,7 @@ fn a_producer_that_writes_after_a_long_cluster_downtime_does_not_expire() {
 }
 
 #[test]
-fn a_clock_entry_is_needed_at_most_once_an_hour_and_only_if_it_changes_a_producer() {
+fn the_leader_logs_its_time_at_most_hourly_and_only_if_producer_expiry_needs_it() {
     assert!(!ProducerTable::default().needs_time(DAY));
     let mut producers = noted(&[(0, 4)]);
     assert!(producers.needs_time(DAY));

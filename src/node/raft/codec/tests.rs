@@ -174,7 +174,7 @@ proptest! {
 }
 
 #[test]
-fn a_count_or_a_length_beyond_the_end_is_refused() {
+fn decoding_rejects_a_count_or_length_that_exceeds_the_message_size() {
     // An append request whose entries are an array of four billion.
     let mut request = encode(&(Vote::new(1, 1), None::<LogId>)).to_vec();
     request[0] = 0x94;

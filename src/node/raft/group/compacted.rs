@@ -34,9 +34,8 @@ enum CompactedRequest {
 type InstallResult = Result<SnapshotResponse<TypeConfig>, Box<dyn Error + Send + Sync>>;
 
 impl RaftGroup {
-    /// Installs a snapshot from the leader. Goes on if the connection to the leader ends, because a
-    /// half installed one would leave files, and could lack segments. Fails if the group is shutting
-    /// down, or the snapshot cannot be copied or stored.
+    /// Installs a snapshot from the leader in a separate task, so that a closed connection cannot leave it half
+    /// installed. Fails if the group is shutting down, or the snapshot cannot be copied or stored.
     pub async fn install_in_task(
         self: &Arc<Self>,
         vote: Vote,

@@ -18,8 +18,8 @@ impl RaftGroup {
         }
     }
 
-    /// Sends the commit index again if a request to a follower has failed that is reachable now. A node that
-    /// restarts may open a group after the first heartbeat, and an idle group sends nothing else.
+    /// Sends a heartbeat with the commit index if a follower missed a request and is reachable again. A restarted node
+    /// may have missed the first heartbeat, and an idle group sends no other.
     pub async fn repeat_commit_index(&self, is_reachable: impl Fn(NodeId) -> bool) {
         let due = {
             let mut failed = self.failed_appends.lock().expect("no holder panics");

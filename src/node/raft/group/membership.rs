@@ -115,7 +115,7 @@ impl RaftGroup {
         self.voter_on(self.me()) == Some(self.me)
     }
 
-    /// The voters of each configuration according to this replica's log. Empty right after the start.
+    /// The voter sets in this replica's log: one, or two during joint consensus. Empty right after the start.
     pub fn configurations(&self) -> Vec<Vec<MemberId>> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -169,8 +169,8 @@ impl RaftGroup {
         members.await.ok()?
     }
 
-    /// Waits until `nodes` reach the commit index as of this call; false after [`RPC_TIMEOUT`] or a shutdown. The
-    /// commit index at the end of the wait would be out of reach for a slow link under load.
+    /// Waits until `nodes` have every entry that was committed before this call. Returns false after [`RPC_TIMEOUT`] or
+    /// a shutdown. The goal is fixed, because a slow follower might never reach a moving commit index.
     pub async fn wait_until_caught_up(&self, nodes: &[NodeId]) -> bool {
         let (goal, mut progress) = (self.committed(), self.watch_progress());
         let have_all = || {
@@ -217,9 +217,9 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Appends an entry that makes all members in metadata voters, as a leader of `term` would, and campaigns. Only for
-    /// a group in which no member can be elected, and with a term above that of every member. Fails if the log no
-    /// longer ends at `last`, the replica is shutting down, or openraft refuses the entry.
+    /// Recovers a group that cannot elect a leader. Appends a membership entry in which every member listed in metadata
+    /// is a voter, then campaigns. `term` must be above the term of every member. Fails if the log no longer ends at
+    /// `last`, the replica is shutting down, or openraft refuses the entry.
     pub async fn force_voters(&self, term: u64, last: Option<LogPosition>) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;

@@ -29,8 +29,7 @@ use crate::node::storage::LogPosition;
 pub const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl RaftGroup {
-    /// Starts an election in which this node is the candidate, if a majority of the voters supports
-    /// it within `timeout`.
+    /// Runs a pre-vote, and starts an election if a majority of the voters grants it within `timeout`.
     pub async fn campaign(&self, timeout: Duration) {
         let before = self.status();
         let supported = self.has_support(timeout).await;
@@ -75,10 +74,10 @@ impl RaftGroup {
         true
     }
 
-    /// Passes a vote request to openraft, which syncs a vote before it responds.
+    /// Passes a vote request to openraft, which responds once the vote is durable. Fails if openraft has stopped.
     ///
-    /// Until then this node supports no campaign. Its own would wait behind the vote, begin in the
-    /// next term, and depose the leader that it has just voted for. Fails if openraft has stopped.
+    /// Meanwhile this node rejects pre-votes and does not campaign. Its campaign would start in the next term and
+    /// depose the leader that it has just voted for.
     pub async fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_voter_supports_no_campaign_while_it_syncs_a_vote() {
+    async fn a_voter_rejects_pre_votes_until_its_vote_is_durable() {
         let directory = directory();
         let node = SingleReplica::start(directory.path()).await;
         let group = node.partition.raft();
@@ -173,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_follower_supports_a_candidate_and_only_one_whose_log_is_up_to_date() {
+    async fn a_pre_vote_is_rejected_by_a_leader_or_if_the_candidate_log_is_behind() {
         let directory = directory();
         let node = SingleReplica::start(directory.path()).await;
         let group = node.partition.raft();
@@ -185,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_voter_that_lost_entries_supports_only_a_candidate_that_has_them() {
+    async fn a_voter_that_lost_entries_grants_pre_votes_only_to_candidates_that_have_them() {
         let directory = directory();
         let node = SingleReplica::start(directory.path()).await;
         let group = node.partition.raft();

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn term_lists_are_widened_up_to_the_memory_limit() {
+    fn the_bucket_limit_of_a_terms_aggregation_is_raised_as_far_as_memory_allows() {
         let asked = json!({ "t": { "terms": { "field": "x", "size": 10, "segment_size": 25 } } });
         assert_eq!(cut(&widened(&asked, SOFT_LIMIT)["t"]), MAX_TERMS as u64);
         let inner =
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn widening_leaves_an_invalid_request_unchanged() {
+    fn raising_bucket_limits_leaves_an_invalid_aggregation_unchanged() {
         for wrong in [
             json!(1),
             json!({ "t": 1 }),

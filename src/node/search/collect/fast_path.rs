@@ -26,7 +26,7 @@ pub enum QueryFastPath {
 }
 
 impl QueryFastPath {
-    /// Classifies a query by the shortcut that can count or rank its hits.
+    /// Chooses, from the type of `query`, which optimization can be used to count or rank its hits.
     pub fn of(query: &dyn Compiled) -> Self {
         if let Some(query) = query.downcast_ref::<TermQuery>() {
             match query.term().field() {
@@ -66,7 +66,7 @@ impl QueryFastPath {
     }
 
     /// Whether all hits have the same score.
-    pub fn is_level(self) -> bool {
+    pub fn has_equal_scores(self) -> bool {
         matches!(self, Self::All | Self::Set | Self::Level)
     }
 }

@@ -196,7 +196,7 @@ impl SplitSearch<'_> {
 
     /// Whether the hits of an index split come in the requested order.
     fn is_in_order(&self, fast_path: QueryFastPath) -> bool {
-        let is_level = fast_path.is_level() && self.query.sort.is_empty();
+        let is_level = fast_path.has_equal_scores() && self.query.sort.is_empty();
         is_level || self.query.top == 0 || self.by_place() == Some(Order::Asc)
     }
 

@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 
 use super::api_request::ApiRequest;
 use super::error::ErrorResponse;
-use super::parse::{Params, TOPICS, lists, shown, wrong};
+use super::parse::{Params, TOPICS, lists, shown, wrong_value};
 use super::topics::{MissingTopicsPolicy, resolve, shards};
 use super::{Reply, SOON, SearchApi, health};
 use crate::node::metadata::TopicImage;
@@ -61,7 +61,7 @@ pub async fn indices(api: &SearchApi, request: &ApiRequest) -> Reply {
             }
             Ok(table(&columns, &rows).into_response())
         }
-        Some(other) => Err(wrong("format", "[json] or [text]", other)),
+        Some(other) => Err(wrong_value("format", "[json] or [text]", other)),
     }
 }
 

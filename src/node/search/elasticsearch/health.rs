@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::api_request::ApiRequest;
 use super::error::ErrorResponse;
-use super::parse::{Params, TOPICS, length, wrong};
+use super::parse::{Params, TOPICS, length, wrong_value};
 use super::topics::{MissingTopicsPolicy, resolve};
 use super::{Reply, SearchApi};
 use crate::node::cluster::Cluster;
@@ -80,8 +80,8 @@ pub fn of_topic(cluster: &Cluster, topic: &Arc<TopicImage>) -> Health {
     Count::of(cluster, std::iter::once(topic)).health()
 }
 
-/// `GET /_cluster/health`: waits for `wait_for_status`, then reports the health; with status 408 after `timeout`. Fails
-/// on an unknown or invalid parameter, or a topic that is unknown or not searchable.
+/// `GET /_cluster/health`: reports the health once it is `wait_for_status` or better. Responds with HTTP 408 if
+/// `timeout` expires first. Fails on an unknown or invalid parameter, or a topic that is unknown or not searchable.
 pub async fn health(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "wait_for_status, timeout, level, local";
     let params = Params::read(request.line(), &[known, TOPICS])?;
@@ -89,7 +89,13 @@ pub async fn health(api: &SearchApi, request: &ApiRequest) -> Reply {
         None | Some("red") => Health::Red,
         Some("yellow") => Health::Yellow,
         Some("green") => Health::Green,
-        Some(other) => return Err(wrong("wait_for_status", "green, yellow or red", other)),
+        Some(other) => {
+            return Err(wrong_value(
+                "wait_for_status",
+                "green, yellow or red",
+                other,
+            ));
+        }
     };
     let timeout = params.get("timeout").map(|text| length("timeout", text));
     let timeout = timeout.transpose()?.unwrap_or(Some(USUAL)).unwrap_or(MOST);

@@ -20,7 +20,7 @@ pub struct Failures {
 }
 
 impl Failures {
-    /// Records failures, each with the index of its partition in the search's shard list. Replaces earlier ones.
+    /// Adds failures, given as (shard index, failure). Each replaces an earlier failure of the same shard.
     pub fn extend(&mut self, failures: impl IntoIterator<Item = (usize, ShardFailure)>) {
         self.by_shard.extend(failures);
     }

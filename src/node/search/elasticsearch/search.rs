@@ -29,8 +29,7 @@ const FETCH_TIME: Duration = Duration::from_secs(2);
 /// Maximum time that a finished search waits for a thread that writes the response as JSON.
 const WRITE_TIME: Duration = Duration::from_secs(10);
 
-/// Handles `GET|POST /{topics}/_search`. Fails on an invalid request or topic, if the node is too busy, or if too few
-/// partitions answer.
+/// Handles `GET|POST /{topics}/_search`. Fails on an invalid request, or as [`run`] does.
 pub async fn search(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = search_params(request.line())?;
     let search = search_request(&request.json()?, &params, now_ms())?;
@@ -70,9 +69,9 @@ struct SearchBody<'a> {
     status: Option<u16>,
 }
 
-/// Runs a search and returns the response as JSON. First waits for a permit, because the number of searches
-/// in memory is limited. Fails on an invalid topic or query, if no permit is free before `until`, or if too
-/// few partitions answer.
+/// Runs a search and returns the response as JSON. First waits for a permit, because the number of searches in memory
+/// is limited. Fails on an invalid topic or query, if no permit is free before `until`, or if all partitions fail. If
+/// the request forbids partial results, one failed partition fails the search.
 pub async fn run(
     api: &SearchApi,
     target: SearchTarget<'_>,

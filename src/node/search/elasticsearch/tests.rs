@@ -76,7 +76,7 @@ async fn a_body_is_accepted_up_to_the_size_limit() {
 }
 
 #[tokio::test]
-async fn deep_json_is_an_error() {
+async fn deeply_nested_json_is_rejected_with_a_parsing_exception() {
     for open in ["[", "{\"bool\":{\"must\":"] {
         let (status, body) = answer(post(open.repeat(1000))).await;
         assert_eq!(status, StatusCode::BAD_REQUEST);

@@ -204,8 +204,8 @@ fn found(
 }
 
 impl NodeResponse {
-    /// Encodes the response. If it is too large, encodes an error instead. Fails if it needs a search thread
-    /// and none is free before `until`.
+    /// Encodes the response, or an error if it exceeds `MAX_BYTES`. Large responses are encoded on a search thread.
+    /// Fails if no such thread is free before `until`.
     pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, PeerError> {
         let mut responses = self.responses.iter().flatten();
         let is_small = responses.all(|response| match response {

@@ -54,8 +54,8 @@ pub enum IndexedParts {
     Metadata,
 }
 
-/// Builds an index split in an empty directory. A split that is full ends before the planned end. Fails if
-/// the log cannot be read or the index cannot be written.
+/// Builds an index split of `plan.offsets` in an empty directory. Stops early at `plan.most` records or `FULL` bytes of
+/// memory. Fails if the log cannot be read or the index cannot be written.
 pub fn build(
     directory: impl Into<Box<dyn Directory>>,
     plan: SplitPlan,

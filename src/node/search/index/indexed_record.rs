@@ -78,19 +78,19 @@ fn texts<'a>(value: &'a OwnedValue, all: &mut Vec<(Field, &'a OwnedValue)>) {
 /// valid UTF-8.
 pub fn object(value: &[u8]) -> Option<Map<String, Json>> {
     let text = std::str::from_utf8(value).ok()?;
-    own_object(text).or_else(|| {
+    parse_object(text).or_else(|| {
         let message = Json::String(text.to_owned());
         Some(Map::from_iter([(MESSAGE.to_owned(), message)]))
     })
 }
 
 /// Parses text that is a JSON object; `None` for any other text.
-pub fn own_object(text: &str) -> Option<Map<String, Json>> {
+pub fn parse_object(text: &str) -> Option<Map<String, Json>> {
     let is_one = text.trim_start().starts_with('{');
     is_one.then(|| serde_json::from_str(text).ok()).flatten()
 }
 
-/// Converts a record to an index document. Adds its new paths to `kinds`.
+/// Converts a record to an index document. Adds the JSON paths of its value, with their types, to `kinds`.
 pub fn full(partition: u32, record: &Record, kinds: &mut FieldTypes) -> IndexedRecord {
     let mut fields = place(partition, record);
     if let Some(key) = record.key.as_deref().and_then(text) {

@@ -102,7 +102,7 @@ impl PartitionIndex {
         }
     }
 
-    /// Whether this is the index of `log`. A replica that has moved away and back has another log.
+    /// Whether this is the index of `log`. A replica that is removed from this node and added again has a new log.
     pub fn is_of(&self, log: &GroupLog) -> bool {
         self.log.is(log)
     }
@@ -178,9 +178,9 @@ impl PartitionIndex {
         discard(&expired);
     }
 
-    /// Indexes the next missing records: on disk if there are many, otherwise in memory. If none are missing,
-    /// updates a split after compaction. Returns `false` if there was nothing to index. Fails if the log
-    /// cannot be read or the split cannot be built.
+    /// Builds one split of unindexed records before offset `below`: on disk for a backlog of at least `CHUNK`,
+    /// otherwise in memory. Without a backlog, updates a split whose records were compacted. Returns `false` if there
+    /// was nothing to do. Fails if the log cannot be read or the split cannot be built.
     pub fn advance(&self, guard: &mut IndexingGuard, below: i64) -> Result<bool, IndexError> {
         self.prepare(guard, below);
         let missing = self.split_set().missing(self.log.log_start()..below);
@@ -289,8 +289,8 @@ impl PartitionIndex {
         }
     }
 
-    /// Merges small index splits, or moves splits from memory to disk. Returns `false` if there is nothing to
-    /// do. Fails if a split cannot be read or written.
+    /// Runs one merge of splits (index segments), into memory or to disk. Returns `false` if no merge is
+    /// due. Fails if a split cannot be read or written.
     pub fn tidy(&self) -> Result<bool, IndexError> {
         let Some((run, storage)) = self.split_set().next_merge() else {
             return Ok(false);

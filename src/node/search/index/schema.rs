@@ -100,7 +100,7 @@ fn json(indexing: TextFieldIndexing) -> JsonObjectOptions {
         .set_expand_dots_enabled()
 }
 
-/// The tokenizers for words and for columns.
+/// The tokenizers that the schema uses: one splits text into words, the other keeps it whole as a keyword.
 pub fn tokenizers() -> TokenizerManager {
     // `TokenizerManager::default` registers the tokenizer `default`. tantivy requires it for fields
     // without text, such as `offset`.

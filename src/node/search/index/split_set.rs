@@ -73,9 +73,10 @@ impl SplitSet {
         self.splits.retain(|split| split.is_sealed());
     }
 
-    /// The next index splits to merge: adjacent splits of similar size, or in-memory splits that have to move
-    /// to disk. A group of in-memory splits moves when it has enough records, or when it cannot grow any more
-    /// because a later split exists. `None` if no merge is due.
+    /// Chooses the next splits to merge, and where to store the result. `None` if no merge is due.
+    ///
+    /// Adjacent in-memory splits are merged to disk once they have `YOUNG` records or a later split exists. Otherwise,
+    /// `FACTOR` adjacent splits of similar size are merged.
     pub fn next_merge(&self) -> Option<(Vec<Arc<Split>>, SplitStorage)> {
         let end = self.splits.last()?.content().end;
         let is_due = |run: &&[Arc<Split>]| {

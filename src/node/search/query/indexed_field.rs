@@ -104,7 +104,7 @@ impl FieldPath {
         self.field == FIELDS.doc
     }
 
-    /// An index term for this field without a value, which the caller appends.
+    /// An index term that has only the field and its JSON path. The caller appends the value.
     pub fn bare(&self) -> Term {
         match &self.path {
             Some(path) => Term::from_field_json_path(self.field, path, true),
@@ -132,8 +132,8 @@ impl FieldPath {
         }
     }
 
-    /// The unescaped path, as stored in the index field `long`, which lists texts that are too long for a
-    /// column. `None` if the field has no path.
+    /// The unescaped JSON path; `None` if the field has none. The index field `long` stores this path for each text
+    /// that is too long for a keyword column.
     pub fn long(&self) -> Option<String> {
         self.path.as_ref().map(|path| path.replace("\\\\", "\\"))
     }

@@ -53,7 +53,7 @@ impl TypedValue {
     }
 }
 
-/// The numbers, booleans and dates that a text can mean.
+/// Parses text as a number, as a boolean and as a date, and returns each result that is valid.
 pub fn of_text(text: &str) -> Vec<TypedValue> {
     let text = text.trim();
     let number = text.parse::<NumericalValue>().ok().filter(is_finite);
@@ -79,7 +79,8 @@ fn is_finite(number: &NumericalValue) -> bool {
     !matches!(number, NumericalValue::F64(number) if !number.is_finite())
 }
 
-/// The numbers, booleans and dates that a value can mean.
+/// Converts a value to each type that it can match: number, boolean or date. An integer also counts as a date in ms
+/// since the epoch.
 pub fn of(value: &Scalar) -> Vec<TypedValue> {
     match value {
         Scalar::Text(text) => of_text(text),
@@ -145,9 +146,8 @@ pub fn time_range(field: Field, lower: Bound<i64>, upper: Bound<i64>) -> Box<dyn
     column_range(lower.map(term), upper.map(term))
 }
 
-/// Queries for the records with a value in a range: one query for each type that both ends can have. Text
-/// that looks like a number or a date is also used as a number or a date. Fails if the ends have no ordered
-/// type in common.
+/// Builds one range query for each type (text, number, date) that both bounds convert to. Fails if there is no such
+/// type.
 pub fn ranges(
     place: &FieldPath,
     lower: &Bound<Scalar>,

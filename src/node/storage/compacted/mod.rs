@@ -102,7 +102,7 @@ impl CompactionPlan {
 }
 
 impl LogView {
-    /// The first offset that clients can read, unless they have moved the log start.
+    /// The first offset of the log, including compacted segments. Ignores a log start raised by `DeleteRecords`.
     pub fn first_offset(&self) -> i64 {
         let first = self.compacted.first();
         first.map_or(self.log_start, |segment| segment.base_offset)
@@ -125,8 +125,9 @@ impl LogView {
         replaced
     }
 
-    /// Removes and returns the compacted segments before `log_start`, and raises `tombstones_upto`. The last one stays
-    /// as long as Raft's log has entries with its offsets: clients would see them again.
+    /// Removes and returns the compacted segments before `log_start`, and raises `tombstones_upto`. Keeps the last
+    /// compacted segment while the Raft log still has its offsets. Otherwise clients would read the uncompacted records
+    /// again.
     pub fn trim_compacted(&mut self, log_start: i64, tombstones_upto: i64) -> Vec<Segment> {
         self.tombstones_upto = self.tombstones_upto.max(tombstones_upto);
         let removed = self.trimmed(log_start);
@@ -151,10 +152,9 @@ impl GroupLog {
         self.inner.lock().plan
     }
 
-    /// Sets the plan of the last applied entry. This is not stored: after a restart the state machine,
-    /// which has the plan in its snapshots, calls it again.
+    /// Sets the compaction plan, in memory only. After a restart, the state machine restores it from a snapshot.
     ///
-    /// Compaction never goes back, because a replica may already have followed the earlier plan.
+    /// The plan's offsets never decrease, because a replica may already have compacted up to them.
     pub fn set_compaction_plan(&self, plan: CompactionPlan) {
         let last = &mut self.inner.lock().plan;
         *last = CompactionPlan {
@@ -164,7 +164,7 @@ impl GroupLog {
         };
     }
 
-    /// The size at which a segment is sealed, if a topic asks for `wanted`.
+    /// The size at which a segment is sealed: the topic's size `wanted`, capped at the storage's segment size.
     pub fn segment_bytes(&self, wanted: u64) -> u64 {
         wanted.min(self.shared().segment_bytes)
     }
@@ -185,8 +185,8 @@ impl GroupLog {
         numbers.max().unwrap_or(0)
     }
 
-    /// Finds the sealed segments below offset `stable` that are not compacted yet. Stops at records
-    /// with a later timestamp than `newest`.
+    /// Finds the sealed segments that are ready for compaction. Stops at the first segment that ends after offset
+    /// `stable` or has a timestamp later than `newest`.
     pub fn dirty(&self, newest: i64, stable: i64) -> DirtyLog {
         let segment_bytes = self.shared().segment_bytes;
         let view = &self.inner.lock().view;

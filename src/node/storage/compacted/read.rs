@@ -12,8 +12,8 @@ use crate::node::storage::view::Segment;
 use crate::protocol::records::BatchHeader;
 
 impl Reader<'_> {
-    /// Adds compacted batches to a read. Returns the offset from which Raft's log has the rest. Fails if a
-    /// segment is damaged or cannot be read.
+    /// Adds compacted batches to `selected`, starting at offset `from`. Returns the offset at which the read continues
+    /// in the Raft log. Fails if a segment is damaged or cannot be read.
     pub fn compacted_batches(&self, from: i64, selected: &mut BatchCollector) -> io::Result<i64> {
         let (segments, end) = self.compacted(from..i64::MAX);
         let mut next = from;

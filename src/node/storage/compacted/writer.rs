@@ -59,9 +59,9 @@ impl<'a> CompactedWriter<'a> {
         }
     }
 
-    /// Adds batches whose largest timestamp is `max_timestamp`. All offsets before `upto` are covered then,
-    /// whether they still have a record or not. Fails if a segment cannot be written, or if the log was reset
-    /// or removed in the meantime.
+    /// Appends batches whose largest timestamp is `max_timestamp`. Extends the compacted range to offset `upto`
+    /// (exclusive), which may be past the last batch. Fails if a segment cannot be written, or if the log was reset or
+    /// removed in the meantime.
     pub fn add(&mut self, batches: &[u8], max_timestamp: i64, upto: i64) -> io::Result<()> {
         if upto - self.written_upto > MAX_OFFSETS {
             self.write_gap(upto)?;
@@ -81,8 +81,8 @@ impl<'a> CompactedWriter<'a> {
         Ok(())
     }
 
-    /// Writes the rest. The segments cover all offsets before `upto`, and have no tombstones before
-    /// `tombstones_upto`. Fails if a segment cannot be written, or if the log was reset or removed in the
+    /// Writes the buffered batches and seals the last segment at offset `upto`. Records that the tombstones before
+    /// `tombstones_upto` are removed. Fails if a segment cannot be written, or if the log was reset or removed in the
     /// meantime.
     pub fn finish(mut self, upto: i64, tombstones_upto: i64) -> io::Result<()> {
         if upto > self.written_upto {
@@ -161,8 +161,8 @@ impl<'a> CompactedWriter<'a> {
 }
 
 impl Segment {
-    /// Extends a compacted segment by its block `number`, from 0, which covers this many `offsets`. Returns
-    /// the block's row.
+    /// Adds a block to a compacted segment's metadata and returns the block's index row. `number` counts the segment's
+    /// blocks from 0. `offsets` is the number of offsets that the block spans.
     pub fn add_block(
         &mut self,
         number: u64,

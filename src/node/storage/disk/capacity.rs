@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_non_numeric_quota_is_reported() {
+    fn a_non_numeric_disk_quota_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(QUOTA), "10 MB").unwrap();
         let error = Capacity::of(dir.path()).err().unwrap();

@@ -29,7 +29,7 @@ pub struct DirectFile {
 }
 
 impl DirectFile {
-    /// Continues `file`, whose content ends at `end`. `None` if the file system does not support direct I/O.
+    /// Reopens `file` with direct I/O, to append at byte `end`. `None` if the file system does not support direct I/O.
     /// Fails if the last partial block cannot be read.
     pub fn over(file: &DiskFile, end: u64) -> io::Result<Option<Self>> {
         let Some(direct) = open_direct(&file.disk.full(&file.path)) else {
@@ -62,7 +62,7 @@ impl DirectFile {
             self.fill_buffer(slice)?;
         }
         self.write_buffer()?;
-        if self.disk.faults.forgets(&self.path) {
+        if self.disk.faults.skips_sync(&self.path) {
             return Ok(());
         }
         self.disk

@@ -58,13 +58,13 @@ mod disabled {
 
         /// Whether to skip the sync of a file as an injected fault. Always false in normal builds.
         #[expect(clippy::unused_self, reason = "the planted twin")]
-        pub fn forgets(&self, _: &str) -> bool {
+        pub fn skips_sync(&self, _: &str) -> bool {
             false
         }
 
         /// Whether to skip syncs of directories as an injected fault. Always false in normal builds.
         #[expect(clippy::unused_self, reason = "the planted twin")]
-        pub fn forgets_directories(&self) -> bool {
+        pub fn skips_directory_syncs(&self) -> bool {
             false
         }
     }
@@ -160,7 +160,7 @@ mod planted {
         }
 
         /// Whether to skip the sync of this file.
-        pub fn forgets(&self, path: &str) -> bool {
+        pub fn skips_sync(&self, path: &str) -> bool {
             let class = if path.starts_with("wal/") {
                 SyncKind::Wal
             } else if path
@@ -175,7 +175,7 @@ mod planted {
         }
 
         /// Whether to skip syncs of directories.
-        pub fn forgets_directories(&self) -> bool {
+        pub fn skips_directory_syncs(&self) -> bool {
             self.plan.forget == Some(SyncKind::Directories)
         }
     }

@@ -126,8 +126,8 @@ impl Ledger {
         })
     }
 
-    /// Records a rename that is not durable yet. Called before the file is renamed, because it keeps the file that the
-    /// rename replaces. Fails on an I/O error.
+    /// Records a rename that is not durable yet. Call this before the rename: it backs up the file at `to`, so that a
+    /// simulated power loss can restore it. Fails on an I/O error.
     pub fn renaming(&self, from: &str, to: &str) -> io::Result<()> {
         self.keep_undo(to)?;
         let mut inner = self.inner();
@@ -145,8 +145,8 @@ impl Ledger {
         inner.put(slot)
     }
 
-    /// Records a removal that is not durable yet. Called before the file is removed, because it keeps the file under a
-    /// second name. Fails on an I/O error.
+    /// Records a removal that is not durable yet. Call this before the removal: it backs up a fully synced file, so
+    /// that a simulated power loss can restore it. Fails on an I/O error.
     pub fn removing(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let Some(slot) = inner.take(path)? else {

@@ -187,7 +187,7 @@ impl Disk {
     /// Makes the names in a directory durable. Fails if it is missing, or on an I/O error.
     pub fn sync_dir(&self, path: &str) -> io::Result<()> {
         self.faults.before(DiskOperation::Sync, path)?;
-        if self.faults.forgets_directories() {
+        if self.faults.skips_directory_syncs() {
             return Ok(());
         }
         self.named("sync directory", path, |full| File::open(full)?.sync_all())?;
@@ -288,7 +288,7 @@ impl DiskFile {
     /// second sync would succeed without writing them.
     pub fn sync(&self) -> io::Result<()> {
         self.disk.faults.before(DiskOperation::Sync, &self.path)?;
-        if self.disk.faults.forgets(&self.path) {
+        if self.disk.faults.skips_sync(&self.path) {
             return Ok(());
         }
         self.failed("sync", self.file.sync_data())?;

@@ -44,10 +44,10 @@ pub fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
     fs::remove_file(request)
 }
 
-/// Removes what a power loss may remove from the storage in `root`.
+/// Discards a random part of the unsynced writes and directory changes in `root`.
 ///
-/// Does nothing without a ledger. Afterwards the ledger is empty, because all remaining data counts as
-/// synced. Fails if the ledger or a file in it cannot be read or changed.
+/// Does nothing without a ledger. Afterwards the ledger is empty, because all remaining data counts as synced. Fails if
+/// the ledger or a file in it cannot be read or changed.
 pub fn simulate_power_loss(root: &Path, seed: u64) -> io::Result<()> {
     let ledger = root.join(ledger::NAME);
     if !ledger.exists() {

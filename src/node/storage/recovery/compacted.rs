@@ -39,7 +39,7 @@ impl Recovery {
                 self.drop_damaged_blocks(id)?;
             } else {
                 snapshots.remove(&id);
-                self.start_again(id, &what)?;
+                self.reset_damaged(id, &what)?;
             }
         }
         Ok(())

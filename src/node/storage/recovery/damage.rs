@@ -78,7 +78,7 @@ impl Recovery {
         });
     }
 
-    /// Replays only those records of failed logs that save a vote, create the log or remove it.
+    /// Applies the vote, create and remove records of logs that are marked as damaged. Skips all other changes.
     pub fn note(&mut self, records: &[WalRecord]) {
         for record in records {
             let Some(failed) = self.failed.get_mut(&record.group) else {
@@ -112,7 +112,7 @@ impl Recovery {
             .groups
             .insert(id, FlushedLog::found(view, group_seq));
         if is_empty && self.disk.exists(&directory(id)) {
-            return self.start_again(id, &what);
+            return self.reset_damaged(id, &what);
         }
         self.damage.push(DamagedLog {
             group: id,
@@ -124,7 +124,7 @@ impl Recovery {
 
     /// Renames a log's directory to `<group>.bad-<n>`, starts an empty log with the same vote, and reports the damage
     /// `what`. Fails if the rename fails.
-    pub fn start_again(&mut self, id: GroupId, what: &str) -> io::Result<()> {
+    pub fn reset_damaged(&mut self, id: GroupId, what: &str) -> io::Result<()> {
         let directory = directory(id);
         let bad = self.disk.unused_bad_name(&directory);
         self.file_cache.forget_directory(&directory);

@@ -330,7 +330,7 @@ impl Recovery {
             position: wal::START,
             seq: 0,
         };
-        let found = self.reader.heads_after(beginning, u64::MAX)?;
+        let found = self.reader.headers_after(beginning, u64::MAX)?;
         let mut seq = self.newest_synced;
         for id in self.evidence.keys().copied().collect::<Vec<_>>() {
             self.fail(id, what.to_owned());
@@ -416,7 +416,7 @@ impl Recovery {
             let beyond = snapshots.drop_beyond(view.last);
             let needed = view
                 .purged
-                .is_some_and(|purged| !snapshots.reach_back_to(purged));
+                .is_some_and(|purged| !snapshots.covers_purged(purged));
             let kept_up_to = view.next_offset;
             let damage = if needed {
                 let renamed = snapshots.renamed()?;
@@ -427,7 +427,7 @@ impl Recovery {
             if let Some(what) = damage {
                 // Without a snapshot, the entries after the purged ones cannot be applied, so
                 // the log starts again empty.
-                self.start_again(id, &what)?;
+                self.reset_damaged(id, &what)?;
                 continue;
             }
             self.segment_writer.discard(id, &beyond);

@@ -42,7 +42,7 @@ impl Recovery {
     /// log continues. Fails on an I/O error.
     pub fn classify_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
-        let found = self.reader.heads_after(end.wal_position, newest)?;
+        let found = self.reader.headers_after(end.wal_position, newest)?;
         let flags = found.iter().find(|found| found.header.kind == BATCH);
         let unsynced = (end.unsynced)
             .or(flags.map(|found| found.header.flags & UNSYNCED != 0))

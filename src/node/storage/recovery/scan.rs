@@ -112,7 +112,7 @@ impl WalReader {
 
     /// Finds all record headers after `wal_position`, in order, up to batch number `newest`. Fails if a WAL file cannot
     /// be read.
-    pub fn heads_after(
+    pub fn headers_after(
         &mut self,
         wal_position: WalPosition,
         newest: u64,

@@ -23,8 +23,8 @@ const BYTES_AT_ONCE: u64 = 128 << 10;
 const PARALLEL_BYTES: u64 = 32 << 20;
 const MAX_THREADS: usize = 4;
 
-/// Checks some segments of all logs, and returns what is wrong with the damaged logs. An error means that
-/// the disk failed.
+/// Verifies the segments that `segments_of` selects from each log. Returns a description of the first damage in each
+/// damaged log. An error means that the disk failed.
 pub fn verify_all(
     file_cache: &SegmentFileCache,
     logs: &BTreeMap<GroupId, FlushedLog>,
@@ -247,8 +247,8 @@ pub struct SyncEvidence {
     pub number: u64,
 }
 
-/// Finds a group's highest segment number, and the newest WAL batch that the last rows of its index files prove to be
-/// synced. Fails on an I/O error.
+/// Finds a group's highest segment number and the newest WAL batch known to be synced. Reads the batch numbers from the
+/// last row of each index file. Fails on an I/O error.
 pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
     let directory = directory(id);
     let mut evidence = SyncEvidence::default();

@@ -107,7 +107,7 @@ fn reads_continue_from_compacted_into_uncompacted_segments() {
 }
 
 #[test]
-fn an_offset_gap_may_exceed_the_range_of_one_index_row() {
+fn a_compacted_segment_can_span_an_offset_gap_larger_than_u32_max() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);

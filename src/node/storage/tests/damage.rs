@@ -163,7 +163,7 @@ fn a_truncated_or_missing_segment_marks_its_log_as_damaged() {
 }
 
 #[test]
-fn a_damaged_log_keeps_its_vote_and_is_repaired_on_reaching_its_old_end() {
+fn a_damaged_log_keeps_its_vote_and_is_repaired_once_lost_entries_are_appended_again() {
     let old = old(Ended::Killed, 100);
     let entries = &old.models[1].entries;
     flip(&old.files(1, ".log")[0], 5);

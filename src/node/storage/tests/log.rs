@@ -185,7 +185,7 @@ fn an_entry_may_hold_many_batches() {
 }
 
 #[test]
-fn timestamps_are_found_across_segments() {
+fn a_lookup_by_timestamp_finds_batches_across_segments() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -291,7 +291,7 @@ fn an_opaque_log_stores_payloads_that_are_not_record_batches() {
 }
 
 #[test]
-fn missing_file_copies_of_a_log_are_restored() {
+fn recovery_recreates_missing_backup_copies_of_metadata_log_files() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();

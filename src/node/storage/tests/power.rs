@@ -129,7 +129,7 @@ fn a_power_cut_file_triggers_one_simulated_power_loss() {
 
 /// After a lost vote, a node could vote for another candidate in the same term.
 #[test]
-fn without_syncs_a_vote_survives_a_power_loss() {
+fn a_vote_survives_a_power_loss_even_if_appends_are_not_synced() {
     let options = StorageOptions {
         sync: SyncMode::Os,
         ..OPTIONS
@@ -160,7 +160,7 @@ fn without_syncs_a_vote_survives_a_power_loss() {
 /// Without syncs, acknowledged entries can be lost. The remaining log must be one that existed
 /// earlier.
 #[test]
-fn without_syncs_a_power_loss_leaves_an_older_log() {
+fn a_power_loss_may_drop_unsynced_writes_but_does_not_damage_the_log() {
     for seed in 0..30 {
         let dir = ram_dir();
         fs::write(dir.path().join("ledger"), b"").unwrap();

@@ -30,8 +30,8 @@ pub struct EndContext {
 }
 
 impl EndContext {
-    /// Collects the metadata for EndTxn, and a new producer id if the epochs are exhausted. Fails
-    /// with `CoordinatorNotAvailable` if that needs the metadata leader and it does not respond.
+    /// Collects the metadata for EndTxn. Allocates a new producer id if the producer's epochs are exhausted. Fails
+    /// with `CoordinatorNotAvailable` if a request to the metadata leader gets no response.
     pub async fn of(
         cluster: &Cluster,
         version: i16,

@@ -231,7 +231,7 @@ async fn all_partitions_are_added_or_none() {
 }
 
 #[test]
-fn an_unknown_partition_fails_its_request() {
+fn first_error_skips_operation_not_attempted_and_returns_the_unknown_partition_error() {
     let codes = [0, 55, 3]
         .map(|code| AddPartitionsToTxnPartitionResult::default().with_partition_error_code(code));
     let topic = AddPartitionsToTxnTopicResult::default().with_results_by_partition(codes.to_vec());

@@ -29,7 +29,7 @@ fn a_committed_transaction_moves_from_empty_to_complete_commit() {
 }
 
 #[test]
-fn a_classic_producer_keeps_its_epoch() {
+fn end_txn_before_kip_890_does_not_bump_the_producer_epoch() {
     let mut bench = Bench::new();
     let producer = bench.session();
     let too_early = bench.end_classic(producer, Commit);
@@ -291,7 +291,7 @@ fn a_transaction_state_change_takes_effect_only_after_it_is_stored() {
 
 /// A write that has failed may be stored later, so it is the only possible outcome from then on.
 #[test]
-fn a_failed_commit_is_never_followed_by_an_abort() {
+fn a_coordinator_retries_a_failed_commit_write_and_does_not_abort() {
     for failure in [Failure::Lost, Failure::Late] {
         let mut bench = Bench::new();
         let producer = bench.session();
@@ -346,7 +346,7 @@ fn a_late_marker_task_does_not_complete_the_next_transaction() {
 }
 
 #[test]
-fn a_fenced_producer_does_not_get_the_epoch_of_a_classic_successor() {
+fn a_producer_stays_fenced_after_its_successor_aborts_without_an_epoch_bump() {
     let mut bench = Bench::new();
     let zombie = bench.session();
     bench.add(zombie, 0).unwrap();

@@ -64,7 +64,7 @@ fn build(mut builder: BatchBuilder, records: &[Record]) -> Bytes {
 }
 
 #[test]
-fn golden_batches_of_every_codec_are_valid_and_read_alike() {
+fn golden_batches_of_every_codec_are_valid_and_decode_to_the_same_records() {
     let golden = [
         golden::NONE,
         golden::GZIP,

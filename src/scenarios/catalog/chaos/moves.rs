@@ -35,8 +35,11 @@ enum MoveRequest {
     Cancel,
 }
 
-/// Draws random reassignment requests, one list per partition. `original` has the present replicas, by topic. A
-/// partition of the first topic always moves: with `copies_from`, to that node alone and back.
+/// Plans random reassignments, with one list of requests per chosen partition. `original` has the current replicas,
+/// by topic.
+///
+/// The first list is always for a partition of the first topic. If `copies_from` is set, that partition moves to
+/// this single node and then back.
 pub fn draw(
     rng: &mut StdRng,
     nodes: &[NodeId],

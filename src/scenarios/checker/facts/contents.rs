@@ -88,7 +88,8 @@ impl ContentTable {
         }
     }
 
-    /// Calls `visit` with the offset and content id of each record: first the values, then the unexpected records.
+    /// Calls `visit` with the offset and content id of each record. Records that are not recognized as test values
+    /// come last.
     pub fn each(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
         for run in &records.values {
             self.values.pieces(run.range(), |place, count, index| {

@@ -101,7 +101,7 @@ impl<'a> HistoryIndex<'a> {
         facts
     }
 
-    /// The index of a partition in `self.partitions`.
+    /// The zero-based index of a partition among the partitions of all topics.
     pub fn number(&self, partition: TopicPartition) -> usize {
         number(&self.starts, partition)
     }
@@ -120,8 +120,8 @@ impl<'a> HistoryIndex<'a> {
         self.sent.get(found? as usize)
     }
 
-    /// The offset at which the value with this index in `self.sent` was acked. `None` without an ack that has an
-    /// offset.
+    /// The offset at which a value was acked. `index` is its index among all sent values. `None` if it was not
+    /// acked, or the ack has no offset.
     pub fn ack_of(&self, index: u32) -> Option<i64> {
         let attempt = &self.history.attempts[self.sent[index as usize].acked()?];
         let first = self.contents.values.index(attempt.values.0);

@@ -171,7 +171,7 @@ fn must_have(facts: &HistoryIndex<'_>, replica: &ReplicaRead, offset: Option<i64
     is_read && offset >= replica.log_start.min(may_expire)
 }
 
-/// Counts for each value how many of these logs have the value in its partition.
+/// Counts for each sent value how many of `logs` contain it. Only logs of the partition that it was sent to count.
 pub fn copies<'a>(
     facts: &HistoryIndex<'_>,
     logs: impl Iterator<Item = (TopicPartition, &'a Records)>,

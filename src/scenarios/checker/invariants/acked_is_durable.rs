@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_in_another_partition_does_not_count() {
+    fn an_acked_value_found_only_in_another_partition_is_a_violation() {
         let mut history = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumed_record_missing_before_later_records_is_a_violation() {
+    fn a_gap_in_the_final_log_at_a_consumed_offset_is_a_violation() {
         let mut history = HistoryBuilder::new().send(plain(1, 10, lost())).acked(2, 1);
         for node in 1..=3 {
             let mut copy = copy(node, &[1, 2]);
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_start_without_retention_is_a_violation() {
+    fn a_log_start_offset_above_zero_without_retention_is_a_violation() {
         let history = || {
             HistoryBuilder::new()
                 .acked(1, 0)

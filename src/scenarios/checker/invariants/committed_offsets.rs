@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_not_stored_before_its_commit_or_after_a_rejection() {
+    fn an_offset_fetched_before_its_commit_or_after_a_rejected_commit_is_a_violation() {
         let returned = |outcome, at| {
             let history = history().event(commit(2, 70, outcome));
             result(history.event(committed(Some(2), at)))
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn the_violation_for_an_unexplained_offset_says_whether_its_commit_was_rejected() {
+    fn the_violation_message_distinguishes_a_rejected_commit_from_one_never_sent() {
         let text = |history: HistoryBuilder| {
             history
                 .event(committed(Some(2), 90))

@@ -77,7 +77,7 @@ mod tests {
     };
 
     #[test]
-    fn an_expectation_passes_fails_or_is_inconclusive() {
+    fn an_unmet_expectation_is_a_violation_and_an_unobserved_one_is_inconclusive() {
         let result = |history: HistoryBuilder| history.result(Invariant::Expectations);
         let why = || String::from("it took 6 s");
         let kept = || HistoryBuilder::new().event(promise(ExpectationResult::Satisfied));

@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn only_records_that_may_have_expired_are_out_of_range() {
+    fn an_acked_offset_may_be_out_of_range_only_if_retention_could_have_deleted_it() {
         let result = |high_watermark| {
             let refused = Read {
                 answer: ReadAnswer::Error {
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_high_watermark_covers_only_records_that_exist() {
+    fn a_high_watermark_beyond_the_records_sent_so_far_is_a_violation() {
         let history = |at, high_watermark| {
             let history = HistoryBuilder::new().acked(1, 0).acked(5, 1);
             result(history.event(reported(at, high_watermark)).copies(&[1, 5]))
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_high_watermark_covers_the_acks_of_the_same_broker_process() {
+    fn a_high_watermark_must_exceed_the_offsets_acked_by_the_same_broker_process() {
         let history = || HistoryBuilder::new().acked(1, 4);
         assert_eq!(
             result(history().event(reported(50, 5))),
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn list_offsets_covers_the_acks_of_other_brokers() {
+    fn the_end_offset_from_list_offsets_must_exceed_the_offsets_acked_by_other_brokers() {
         let listed = |end, at| {
             let response = LogEnd {
                 sent: Micros(at),
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_fetches_are_not_compared() {
+    fn concurrent_fetches_may_return_high_watermarks_in_any_order() {
         let long = Read {
             answered: Micros(50),
             ..read(0, 5, 3, &[])

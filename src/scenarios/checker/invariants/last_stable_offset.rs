@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_stable_offset_stays_at_an_open_transaction() {
+    fn the_last_stable_offset_must_not_advance_past_an_open_transaction() {
         assert_eq!(result(&history(&[(50, 1), (120, 1), (130, 3)])), Passed);
         assert_eq!(result(&history(&[(50, 3)])), Failed);
         assert_eq!(result(&history(&[])), Unknown);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn committed_records_are_below_the_last_stable_offset() {
+    fn a_read_committed_fetch_must_return_only_records_below_the_last_stable_offset() {
         let mut history = history(&[(120, 1)]);
         history.stable_reads[0].records.push(0, ValueId(1));
         assert_eq!(result(&history), Passed);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_stable_offset_decreases_only_where_the_high_watermark_may() {
+    fn the_last_stable_offset_may_fall_only_if_the_engine_lets_the_high_watermark_fall() {
         let mut history = history(&[(120, 3), (130, 1)]);
         assert_eq!(result(&history), Failed);
         let (invariant, why) = (Invariant::HighWatermark, String::new());

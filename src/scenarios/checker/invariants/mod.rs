@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn largest_before_uses_only_strictly_earlier_offsets() {
+    fn largest_before_uses_only_offsets_known_strictly_before_each_start_time() {
         let known = |at, offset, place| KnownSince::new(Micros(at), offset, place);
         let starts = vec![(Micros(9), 2), (Micros(1), 0), (Micros(5), 1)];
         let known = vec![known(1, 7, 0), known(5, 9, 1), known(6, 8, 2)];

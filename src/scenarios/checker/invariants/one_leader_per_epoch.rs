@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_is_evidence_if_every_batch_was_retried() {
+    fn a_history_of_only_retried_batches_passes_if_metadata_names_the_leader() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 0 }));
         let history = history.event(Event::Metadata(metadata(1, 1, 1)));
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_at_the_end_offset_of_the_final_log_belongs_to_no_epoch() {
+    fn an_ack_beyond_the_final_log_does_not_count_as_a_second_leader_of_the_last_epoch() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(result(history.copies(&[1])), InvariantResult::Passed);

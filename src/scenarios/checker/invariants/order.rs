@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_final_read_that_goes_back_is_a_violation() {
+    fn a_final_replica_read_that_repeats_an_offset_is_a_violation() {
         let mut repeated = copy(1, &[1, 2]);
         repeated.records.push(1, ValueId(2));
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_search_finds_no_record_twice_or_before_it_was_sent() {
+    fn a_duplicate_hit_or_a_hit_on_an_unsent_record_is_a_violation_before_the_final_search() {
         let early = SearchRead {
             sent: Micros(1),
             answered: Micros(2),

@@ -132,7 +132,7 @@ fn final_reads(history: &History, findings: &mut ViolationLog<'_>) {
     }
 }
 
-/// Reports what producers wrote or committed after a successor had fenced them.
+/// Reports each write and each transaction commit that succeeded although its producer was already fenced.
 pub fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let fenced = fenced(&facts.history.transactions);
     let is_late = |client, at| fenced.get(&client).is_some_and(|since| at > *since);
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_processed_once() {
+    fn an_input_record_processed_twice_or_skipped_is_a_violation() {
         let result = |history: HistoryBuilder| history.result(Invariant::ExactlyOnce);
         let committed = TransactionOutcome::Committed;
         let two = |second| {
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_client_causes_no_violation() {
+    fn an_incomplete_final_read_is_inconclusive_if_a_commit_got_no_response() {
         let mut history = read(first(TransactionOutcome::Committed), 200, &[0, 1]).finish();
         history.stable_reads[0].unread =
             Some(String::from("it serves records up to offset 1 only"));

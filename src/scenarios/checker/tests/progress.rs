@@ -145,7 +145,7 @@ fn group(commits: [(u64, CommitOutcome); 2]) -> HistoryBuilder {
 }
 
 #[test]
-fn a_group_must_commit_and_only_its_last_response_may_be_lost() {
+fn an_unanswered_offset_commit_counts_as_progress_only_if_it_is_the_last_and_was_stored() {
     let unknown = || CommitOutcome::Unknown { why: String::new() };
     let stored = || committed(Some(2), ms(21_000).0);
     let last_lost = || group([(200, CommitOutcome::Ok), (300, unknown())]);
@@ -209,7 +209,7 @@ fn only_time_without_a_majority_is_subtracted_from_an_ack_gap() {
 }
 
 #[test]
-fn a_gap_exception_covers_only_its_clients_and_reports_its_reason() {
+fn an_exemption_from_the_gap_limit_applies_only_to_its_clients_and_reports_its_reason() {
     let excepted = |only| {
         let (began, ended, why) = (ms(200), ms(3_000), String::from("a reason"));
         report(outage().event(Event::GapException(GapException {
@@ -316,7 +316,7 @@ fn gaps_in_an_interrupted_run_are_inconclusive() {
 }
 
 #[test]
-fn a_consumer_of_one_replica_is_excused_only_while_that_node_is_down() {
+fn a_consumer_of_one_replica_may_stall_only_while_that_node_is_down() {
     let starving_with_a_kill_of = |killed: NodeId, (ready, read_at): (u64, u64)| {
         let (node, fault) = (NODES[0], FaultNumber(0));
         let stable = |at, records: &[(i64, u64)]| {
@@ -383,7 +383,7 @@ fn lacks(history: HistoryBuilder, kind: ClientKind) -> bool {
 }
 
 #[test]
-fn a_retry_after_the_stop_of_a_producer_does_not_count_as_load_without_a_producer() {
+fn an_ack_after_a_producer_stops_does_not_report_the_producer_as_missing() {
     assert!(!lacks(
         ran(acks(&[100, 300]), PRODUCER, 200),
         ClientKind::PlainProducer
@@ -408,7 +408,7 @@ fn a_consumer_that_never_receives_the_first_acked_record_is_a_violation() {
 }
 
 #[test]
-fn a_member_that_was_lost_before_the_load_extends_only_the_first_gap_of_its_group() {
+fn losing_a_member_before_the_load_extends_the_time_limit_only_for_the_first_group_read() {
     let with_reads_at = |first, second| {
         let member = MemberLost {
             at: ms(0),

@@ -222,7 +222,7 @@ pub fn failed(history: &History) -> BTreeSet<Invariant> {
 }
 
 #[test]
-fn clean_histories_pass() {
+fn valid_histories_pass_the_transaction_invariants() {
     for seed in 0..100 {
         let report = check_history(&clean(seed));
         for invariant in INVARIANTS {
@@ -360,7 +360,7 @@ fn transaction<'a>(
 }
 
 #[test]
-fn every_mutation_is_detected() {
+fn the_checker_detects_each_injected_transaction_violation() {
     for (name, invariant, spoil) in CHANGES {
         let mut spoilt = 0;
         for seed in 0..40 {

@@ -17,7 +17,7 @@ fn unknown(history: &History, reason: &str) {
 }
 
 #[test]
-fn no_clean_history_fails() {
+fn the_checker_passes_generated_histories_without_violations() {
     for seed in 0..200 {
         let shape = Shape {
             partitions: 1 + seed as u32 % 4,
@@ -40,7 +40,7 @@ fn no_clean_history_fails() {
 }
 
 #[test]
-fn a_stored_history_has_the_same_verdict() {
+fn a_history_gets_the_same_verdict_after_it_is_written_and_read_back() {
     let history = clean(3, Shape::SMALL);
     let mut file = Vec::new();
     let mut recording = Recording::new(&mut file, history.header.clone()).unwrap();
@@ -104,7 +104,7 @@ fn a_missing_phase_is_inconclusive() {
 }
 
 #[test]
-fn an_unproven_or_missing_fault_is_inconclusive() {
+fn a_run_is_inconclusive_if_a_required_fault_is_missing_or_had_no_observed_effect() {
     let mut history = clean(1, Shape::SMALL);
     history.faults[0].proven = None;
     unknown(&history, "no proof of the fault at 0.0");

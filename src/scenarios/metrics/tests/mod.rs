@@ -290,7 +290,7 @@ fn a_late_ack_of_the_old_leader_does_not_end_the_failover() {
 }
 
 #[test]
-fn the_longest_gap_includes_trailing_failures_but_not_trailing_idle_time() {
+fn the_longest_gap_counts_time_after_the_last_ack_only_if_requests_failed() {
     let gap = |history: &TestHistory| span(history.measure().measured(Metric::LongestGap));
     let history = failover().acks(&[120], 2).producing(1, 130);
     assert_eq!(gap(&history), Some((40, 90)));

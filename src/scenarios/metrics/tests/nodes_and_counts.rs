@@ -49,7 +49,7 @@ fn rejoin_time_is_also_measured_on_an_already_running_cluster() {
 }
 
 #[test]
-fn replicated_records_are_on_every_replica_and_recovered_ones_on_some() {
+fn a_record_counts_as_replicated_if_on_all_replicas_and_as_recovered_if_on_any() {
     let acked = TestHistory::new().acks(&[10, 20, 30, 40], 1);
     let counts = |history: &TestHistory| {
         [Metric::Replicated, Metric::Recovered].map(|metric| history.measure().value(metric))
@@ -63,7 +63,7 @@ fn replicated_records_are_on_every_replica_and_recovered_ones_on_some() {
 }
 
 #[test]
-fn the_consumed_metric_counts_only_reads_by_load_consumers() {
+fn the_consumed_metric_counts_only_records_that_every_kind_of_consumer_received() {
     let acked = TestHistory::new()
         .acks(&[10, 20, 30], 1)
         .replica(1, &[0, 1, 2]);

@@ -123,7 +123,7 @@ fn the_html_report_shows_each_conclusion_as_text() {
 }
 
 #[test]
-fn the_html_report_stays_bounded_with_many_runs() {
+fn the_html_report_shows_at_most_twelve_runs_of_a_scenario() {
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
     let run = scenario.runs[0].clone();
     scenario.runs = vec![run; 40];

@@ -61,7 +61,7 @@ fn the_report_directory_has_all_output_files() {
 }
 
 #[test]
-fn data_is_kept_only_of_a_run_that_did_not_pass() {
+fn the_report_of_a_passed_run_keeps_node_logs_but_no_data_directories() {
     let temporary = tempfile::tempdir().unwrap();
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
     let node_files = leftovers(temporary.path());

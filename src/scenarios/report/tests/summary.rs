@@ -67,7 +67,7 @@ fn each_summary_line_begins_with_the_main_metric_of_its_scenario() {
 }
 
 #[test]
-fn records_are_not_added_up_over_scenarios() {
+fn the_summary_does_not_sum_record_counts_across_scenarios() {
     let lines = lines(&ORIGINAL);
     for metric in ["Replicated", "Recovered"] {
         let line = format!("[METRIC] Messages {metric}: 14640");

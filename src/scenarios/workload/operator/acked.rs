@@ -39,8 +39,8 @@ impl AckedRecords {
             .map_or(0, |(offset, _)| offset + 1)
     }
 
-    /// Compares a replica with the acks, and returns the number of records that `removal` has removed. Fails
-    /// if a record is duplicated, changed or lost.
+    /// Compares a replica's log with the acked records. Returns how many were validly removed, for example by retention
+    /// or compaction. Fails if a record is duplicated, changed, or missing although `removal` does not allow that.
     pub fn check(&self, log: &ReplicaLog, removal: Removal) -> Result<usize, Unmet> {
         let mut values = BTreeSet::new();
         if let Some(copy) = log
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_keeps_the_last_value_of_a_key_and_revives_none() {
+    fn the_check_fails_if_compaction_loses_a_latest_value_or_restores_a_deleted_key() {
         let check = |offsets| acked().check(&log(0, offsets), Removal::Compaction).ok();
         assert_eq!((check(&[2, 3]), check(&[3])), (Some(2), Some(3)));
         assert_eq!((check(&[1, 2]), check(&[0, 3])), (None, None));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acked_offset_keeps_its_record() {
+    fn the_check_fails_if_the_record_at_an_acked_offset_has_changed() {
         let mut log = log(0, &[0, 1, 2, 3]);
         assert_eq!(acked().check(&log, Removal::DeleteTopic).unwrap(), 0);
         log.records.get_mut(&1).unwrap().value = None;
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_stored_once() {
+    fn the_check_fails_if_a_replica_has_a_record_twice() {
         let mut log = log(0, &[0, 1, 2, 3]);
         log.records.insert(4, log.records[&0].clone());
         assert!(acked().check(&log, Removal::DeleteTopic).is_err());

@@ -35,8 +35,8 @@ impl GroupCommits {
 }
 
 impl Operator {
-    /// Creates the topic again through one broker. Then waits until each group works. Fails if a step takes
-    /// longer than `limit`.
+    /// Deletes and recreates the topic through `node`. Then waits until each group can fetch and commit an offset.
+    /// Fails if a step takes longer than `limit`.
     pub async fn create_again_through(
         &mut self,
         node: NodeId,

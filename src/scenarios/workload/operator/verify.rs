@@ -18,8 +18,8 @@ const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
 
 impl Operator {
-    /// Waits until the topic, its transactional id and its groups work, and compares each replica with the
-    /// acks. Fails if a step takes longer than `limit`.
+    /// Waits until the topic accepts records, then compares each replica with the acked records. With
+    /// `Removal::DeleteTopic`, a transaction and each group must also commit. Fails if a step exceeds `limit`.
     pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         self.timeout = ANSWER_TIMEOUT;
         let what = format!("{} accepts records", self.topic);
@@ -38,8 +38,8 @@ impl Operator {
         self.compare(limit).await.map(drop)
     }
 
-    /// Waits until each replica has removed a record. Otherwise the comparisons would prove little. Fails if
-    /// a step takes longer than `limit`.
+    /// Runs operations until each replica has removed a record, so that removal is really tested. With
+    /// `Removal::DeleteTopic`, recreates and verifies the topic instead. Fails if a step exceeds `limit`.
     pub async fn verify_removal(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);

@@ -47,8 +47,8 @@ impl EdgeState {
         self.forward == fault || self.backward == fault
     }
 
-    /// Whether a connection must be closed. `resets_at_start` is the value of `resets` when the
-    /// connection began.
+    /// Whether a connection must be closed: a reset fault is active, or the relay has reset its connections since
+    /// this one opened. `resets_at_start` is the relay's reset count at that time.
     pub fn ends(&self, resets_at_start: u64) -> bool {
         self.resets != resets_at_start || self.has(LinkEffect::Reset)
     }

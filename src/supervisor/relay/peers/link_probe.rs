@@ -52,8 +52,9 @@ pub struct RelayProbe {
 }
 
 impl RelayProbe {
-    /// Checks with a new connection that a link fault works. Fails if an answer gets through early, or the relay does
-    /// not report `expected` or a stronger effect. Silence alone could be a busy machine or a dead node.
+    /// Opens a connection to check that a link fault is in effect. Fails if a response gets through when it should be
+    /// blocked or delayed. Also fails if the relay does not report `expected` or a stronger effect, because a missing
+    /// response alone could mean a busy machine or a dead node.
     pub async fn confirm(&self, expected: LinkEffect) -> Result<(), LinkProbeError> {
         let (mut reports, began) = (self.held.subscribe(), Instant::now());
         // The address is needed even if a reset makes `connect` fail.
@@ -143,7 +144,7 @@ mod tests {
     const SOON: Duration = Duration::from_millis(50);
 
     #[tokio::test]
-    async fn a_cut_is_not_proven_if_the_relay_reports_the_probe_and_lets_it_through() {
+    async fn a_probe_does_not_confirm_a_cut_if_a_response_gets_through_the_relay() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let probe = RelayProbe {
             edge: (NodeId(1), NodeId(2)),

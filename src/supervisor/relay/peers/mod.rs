@@ -111,8 +111,8 @@ impl Relays {
     }
 }
 
-/// The address of the relays through which a node of another engine reaches a peer. Such a peer
-/// advertises one port to all nodes, so the relays of its links differ in their address.
+/// The IP address `127.0.FROM.TO` of the relays between two nodes of another engine. Each link needs its own address,
+/// because such a node advertises the same port to all peers.
 pub fn relay_ip(from: NodeId, to: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, from.0 as u8, to.0 as u8)
 }

@@ -46,7 +46,7 @@ pub struct Column {
 }
 
 impl Column {
-    /// Whether no records were committed although some were expected.
+    /// Whether the column shows an outage: no record was acked, and at least one partition was stalled.
     pub fn is_gap(self) -> bool {
         self.acked == 0 && self.stalled > 0
     }
@@ -182,7 +182,7 @@ impl AckChart {
         self.last(10).map(|column| column.acked).sum()
     }
 
-    /// The number of columns in the longest gap among the last `most` columns.
+    /// The length, in columns, of the longest outage (see [`Column::is_gap`]) in the last `most` columns.
     pub fn longest_gap(&self, most: usize) -> usize {
         let mut longest = 0;
         let mut run = 0;
@@ -193,13 +193,12 @@ impl AckChart {
         longest
     }
 
-    /// The number of stalled partitions in the newest column.
+    /// The number of partitions whose steady flow of records is interrupted, as of the newest column.
     pub fn stalled(&self) -> usize {
         self.columns.back().map_or(0, |column| column.stalled)
     }
 
-    /// Stops expecting records. Called when the dashboard stops its own test load, because the
-    /// missing records are no outage.
+    /// Marks all partitions as idle, so that stopping the dashboard's test load is not shown as an outage.
     pub fn expect_none(&mut self) {
         for flow in self.flows.values_mut() {
             flow.steady = 0;
@@ -357,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_lasts_while_no_node_responds_and_ends_with_new_records() {
+    fn the_chart_shows_an_outage_while_no_node_responds_and_ends_it_on_new_acks() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         let silence = StatusSample {
@@ -411,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_without_a_leader_stays_recorded_as_a_gap() {
+    fn the_chart_still_shows_a_past_outage_after_the_partition_regains_a_leader() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         let mut leaderless = sample(high);

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_run_for_the_selected_node_and_shown() {
+    fn a_key_runs_its_command_on_the_selected_node_and_shows_the_command_line() {
         let mut model = model(Ownership::Theirs);
         press(&mut model, KeyCode::Down);
         let kill = command(press_char(&mut model, 'k'));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_and_restart_keys_depend_on_the_node_state() {
+    fn the_pause_key_resumes_a_paused_node_and_the_restart_key_starts_an_exited_one() {
         let mut model = model(Ownership::Theirs);
         let mut status = cluster();
         let words = |model: &Model, key| model.node_command(key).unwrap().words();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_selection_stays_within_the_nodes() {
+    fn the_arrow_keys_stop_at_the_first_and_last_node() {
         let mut model = model(Ownership::Theirs);
         press(&mut model, KeyCode::Up);
         assert_eq!(model.selected, 0);

@@ -57,7 +57,7 @@ fn an_unresponsive_node_is_marked_silent_in_the_partition_table() {
 }
 
 #[test]
-fn an_exited_node_is_marked_silent_at_once() {
+fn the_partition_table_drops_the_last_status_of_a_node_as_soon_as_it_exits() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     let mut status = cluster();

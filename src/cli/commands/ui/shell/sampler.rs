@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn early_and_late_samples_account_for_every_sampling_interval() {
+    async fn the_sampler_adds_skipped_intervals_to_the_next_sample() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut sampler = Sampler::default();
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_that_are_down_or_paused_are_not_asked_and_count_as_silent() {
+    async fn the_sampler_counts_down_and_paused_nodes_as_unresponsive_without_polling_them() {
         let mut status = crate::cli::commands::ui::model::fixture::cluster();
         status.nodes[0].pid = None;
         status.nodes[1].state = crate::supervisor::NodeState::Paused;

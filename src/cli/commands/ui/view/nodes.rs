@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn column_ranks_are_unique_and_consecutive() {
+    fn node_table_columns_have_unique_consecutive_priorities() {
         let mut ranks: Vec<u8> = COLUMNS.iter().map(|column| column.rank).collect();
         ranks.sort_unstable();
         assert_eq!(ranks, (0..COLUMNS.len() as u8).collect::<Vec<_>>());

@@ -286,9 +286,9 @@ impl Fetch<'_> {
         let from = requested.fetch_offset;
         let isolation = Isolation::of(self.request.isolation_level);
         let records = match budget.limit(requested.partition_max_bytes) {
-            Some(limit) if !bugs::starves(serving, self.request.min_bytes) => {
+            Some(limit) if !bugs::withholds_records(serving, self.request.min_bytes) => {
                 let batches = replica.read_isolated(from, limit, isolation).await?;
-                bugs::fetched(batches, isolation)
+                bugs::corrupt_fetch(batches, isolation)
             }
             _ => Bytes::new(),
         };

@@ -39,11 +39,11 @@ impl FetchPartitionData {
         }
     }
 
-    /// Adds the aborted transactions to a `read_committed` fetch that starts at offset `from`. `aborted_below` returns
-    /// those that begin below an offset.
+    /// Adds the list of aborted transactions to a `read_committed` fetch that starts at offset `from`.
+    /// `aborted_below(end)` must return the aborted transactions that begin before offset `end`.
     ///
-    /// Fails with `OffsetOutOfRange` if the log start has passed `from`, because retention may then have removed some
-    /// of them from the list. That is why `log_start` is called after `aborted_below`.
+    /// Fails with `OffsetOutOfRange` if the log start offset has passed `from`: the list may then be incomplete.
+    /// `log_start` is called last, to detect a deletion that ran during the lookup.
     pub fn committed(
         mut self,
         from: i64,
@@ -128,7 +128,8 @@ pub fn diverging(
     }
 }
 
-/// Whether to respond now instead of waiting for more records.
+/// Whether the fetch can respond without waiting. True if it has `min_bytes` of records or no partitions. Also true if
+/// a partition has an error, a diverging epoch, or more records than were read.
 pub fn is_complete(request: &FetchRequest, results: &[PartitionResult]) -> bool {
     let wanted = usize::try_from(request.min_bytes).unwrap_or(0);
     let wanted = wanted.min(response_limit(request));
@@ -151,7 +152,7 @@ pub fn record_bytes(results: &[PartitionResult]) -> usize {
     partitions.map(|data| data.records.len()).sum()
 }
 
-/// Changes a request so that it asks for the records after `results`, and waits for the bytes that they lack.
+/// Moves the request's fetch offsets past the records in `results`, and reduces `min_bytes` by their size.
 pub fn advance_past(request: &mut FetchRequest, results: &[PartitionResult]) {
     let wanted = request.min_bytes.min(response_limit(request) as i32);
     request.min_bytes = wanted - record_bytes(results) as i32;

@@ -99,7 +99,7 @@ fn topics_are_identified_by_name_or_id_depending_on_the_version() {
 }
 
 #[test]
-fn aborted_transactions_are_null_unless_asked_for() {
+fn only_a_read_committed_fetch_lists_aborted_transactions() {
     let aborted = |data: FetchPartitionData| {
         let mut response = respond::respond(12, &asks(1), vec![Ok(data)], |_, _| None);
         let data = response.responses.remove(0).partitions.remove(0);
@@ -253,7 +253,7 @@ fn only_the_first_batch_may_exceed_the_size_limit() {
 }
 
 #[test]
-fn no_partition_is_read_after_a_batch_that_exceeds_the_response() {
+fn a_fetch_reads_no_more_partitions_once_a_batch_does_not_fit_in_the_response() {
     let (records, most) = (batch(0, 1), i32::MAX);
     let mut budget = FetchBudget::new(records.len() + 1);
     assert_eq!(budget.accept(records.clone(), most), records);

@@ -71,11 +71,11 @@ pub struct PendingProduce {
     pending: Vec<PendingAppend>,
 }
 
-/// Has the transaction coordinator verify the partitions on which a request opens a transaction (KIP-890). Returns, for
-/// each partition with a transactional batch, the guard for its append or the error that rejects it.
+/// Asks the transaction coordinator to verify the partitions that are new to the transaction (KIP-890).
+/// Returns the producer's transaction state, or an error, for each partition with a transactional batch.
 ///
-/// A producer may begin its next transaction before the last one has all its markers. The request then waits for a
-/// moment, as in Apache Kafka, because the client would repeat it after 100 ms.
+/// Retries for up to [`BUSY_WAIT`] while the previous transaction is still completing, as Apache Kafka does. This
+/// avoids the client's retry backoff of 100 ms.
 pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest) -> Guards {
     let until = Instant::now() + BUSY_WAIT;
     loop {
@@ -266,7 +266,7 @@ impl ProduceContext<'_> {
     ) -> Result<(Arc<Partition>, Acks, Bytes), RejectedBatch> {
         let acks = self.acks?;
         let partition = self.cx.cluster.partition(&topic.name, index)?;
-        let (partition, batch) = bugs::produced(&self.cx.cluster, partition, batch?);
+        let (partition, batch) = bugs::corrupt_append(&self.cx.cluster, partition, batch?);
         if let Some(error) = bugs::false_error(&partition, &batch) {
             return Err(error.into());
         }
@@ -294,7 +294,7 @@ impl ProduceContext<'_> {
             };
             let appended = appended.map_err(|error| RejectedBatch::from(to_client_error(error)))?;
             stats.produced_bytes.add(bytes);
-            Ok(bugs::acked(appended))
+            Ok(bugs::reported_offsets(appended))
         };
         let mut append: BoxFuture<'static, AppendResult> = unconstrained(append).boxed();
         match (&mut append).now_or_never() {

@@ -150,7 +150,7 @@ async fn a_request_waits_for_all_of_its_partitions() {
 }
 
 #[test]
-fn acks_are_0_1_or_all() {
+fn produce_rejects_acks_other_than_0_1_and_all() {
     assert_eq!(acks(0), Ok(Acks::Leader));
     assert_eq!(acks(1), Ok(Acks::Leader));
     assert_eq!(acks(-1), Ok(Acks::All));

@@ -27,10 +27,10 @@ pub struct Verification {
     pub partitions: Vec<(TopicName, i32)>,
 }
 
-/// Returns the guard (the producer's transaction state, KIP-890) of each transactional batch, and the partitions that
-/// the coordinator must verify. The latter is `None` if no batch opens a transaction on its partition.
+/// Looks up the producer's transaction state for each transactional batch, with `guard(topic, partition, producer_id)`.
 ///
-/// `guard` looks up a guard by topic, partition and producer id.
+/// Also returns the partitions where the transaction is not open yet, or `None` if there are none. The coordinator must
+/// verify those (KIP-890).
 pub fn take_guards(
     request: &ProduceRequest,
     guard: impl Fn(&TopicName, i32, i64) -> Result<TransactionGuard, ResponseError>,
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_client_gets_only_errors_that_it_knows() {
+    fn transaction_abortable_becomes_invalid_txn_state_before_produce_v11() {
         let code = |version| client_error(version, ResponseError::TransactionAbortable).code();
         assert_eq!((code(7), code(11)), (48, 120));
     }

@@ -82,8 +82,8 @@ pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> V
     }
 }
 
-/// Runs [`validate`] on a blocking thread. For compressed batches: a few kilobytes can expand to 64 MiB, which on an
-/// async thread would delay this node's pings for longer than its peers wait.
+/// Runs [`validate`] on a blocking thread. Use it for compressed batches, which can expand to 64 MiB. On an async
+/// thread, that work could delay pings until the peers consider this node down.
 pub async fn validate_in_thread(
     cx: &Arc<HandlerContext>,
     version: i16,

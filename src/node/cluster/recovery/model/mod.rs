@@ -92,12 +92,12 @@ fn check(flaw: Option<Flaw>, entries: u8, kills: u8) -> impl Checker<Voters<3>> 
 }
 
 #[test]
-fn a_lost_disk_costs_no_acknowledged_entry() {
+fn recovery_keeps_all_acked_entries_after_a_disk_loss() {
     check(None, 4, 0).assert_properties();
 }
 
 #[test]
-fn a_lost_disk_and_a_killed_leader_cost_no_acknowledged_entry() {
+fn recovery_keeps_all_acked_entries_after_a_disk_loss_and_a_leader_crash() {
     check(None, 3, 1).assert_properties();
 }
 

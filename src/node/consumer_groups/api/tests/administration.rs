@@ -50,7 +50,7 @@ async fn groups_are_described_at_every_version() {
 }
 
 #[tokio::test]
-async fn groups_without_members_are_listed_as_well() {
+async fn list_groups_includes_groups_without_members() {
     let stage = stage().await;
     for version in 0..=5 {
         let shards = vec![Arc::clone(&stage.shard)];
@@ -115,7 +115,7 @@ fn offset_delete(topics: &[&'static str]) -> OffsetDeleteRequest {
 }
 
 #[tokio::test]
-async fn offsets_are_deleted() {
+async fn offset_delete_succeeds_even_for_missing_or_already_deleted_offsets() {
     let stage = stage().await;
     let request = offset_delete(&["t", "never-committed"]);
     let response = offsets::delete(shard(&stage), &image(), request.clone()).await;

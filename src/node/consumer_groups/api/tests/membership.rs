@@ -111,7 +111,7 @@ async fn a_member_joins_at_every_version() {
 }
 
 #[tokio::test]
-async fn a_refused_join_encodes_at_every_version() {
+async fn a_join_with_an_unknown_member_id_is_rejected_at_every_version() {
     for version in versions(ApiKey::JoinGroup) {
         let request = join_request().with_member_id(text("stranger"));
         let response = join_at(&Stage::leading(), version, request).await;

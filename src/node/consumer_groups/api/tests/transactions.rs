@@ -100,7 +100,7 @@ async fn offsets_are_visible_when_their_transaction_is_committed() {
 }
 
 #[tokio::test]
-async fn a_new_coordinator_knows_the_open_transactions() {
+async fn a_new_coordinator_restores_open_transactions_from_the_log() {
     let stage = Stage::leading();
     assert_eq!(commit(&stage, (3, request(5)), Ok(())).await, 0);
     let second = Stage::over(Arc::clone(&stage.log));
@@ -125,7 +125,7 @@ async fn a_later_plain_offset_commit_overrides_a_transactional_one() {
 }
 
 #[tokio::test]
-async fn the_last_offset_in_the_log_wins() {
+async fn the_offset_written_last_wins_whichever_transaction_commits_first() {
     for order in [[PRODUCER, OTHER], [OTHER, PRODUCER]] {
         let stage = Stage::leading();
         let later = request(9).with_producer_id(ProducerId(OTHER));

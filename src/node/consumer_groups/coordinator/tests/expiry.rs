@@ -56,7 +56,7 @@ fn offsets_after_expiry(bench: &mut Bench, retention: Duration) -> [Option<i64>;
 }
 
 #[test]
-fn the_retention_time_of_a_commit_takes_precedence() {
+fn the_retention_time_of_a_commit_overrides_the_brokers_retention_time() {
     for retention in [Duration::ZERO, RETENTION] {
         let mut bench = Bench::new();
         commit_until(&mut bench, "t", i64::MAX);

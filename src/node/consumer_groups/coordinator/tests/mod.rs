@@ -236,7 +236,7 @@ fn an_offset_is_not_visible_after_its_write_fails() {
 }
 
 #[test]
-fn offsets_follow_the_order_of_the_log() {
+fn a_later_commit_replaces_an_earlier_one_even_with_a_lower_offset() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 5);
     bench.commit_to("g", "t", 0, 3);
@@ -462,7 +462,7 @@ fn recent_offsets_and_those_of_an_active_group_do_not_expire() {
 }
 
 #[test]
-fn a_catch_up_replays_offsets_but_not_group_membership() {
+fn an_active_coordinator_replays_offset_records_but_skips_group_metadata() {
     let mut bench = Bench::new();
     bench.stable("g");
     let stale_group = bench.log[0].clone();

@@ -104,7 +104,7 @@ fn the_initial_rebalance_delay_waits_for_more_members() {
 }
 
 #[test]
-fn an_initial_delay_ends_with_the_rebalance_timeout() {
+fn new_members_cannot_extend_the_initial_delay_beyond_the_rebalance_timeout() {
     let mut bench = Bench::with_delay(Duration::from_secs(3));
     let first = bench.join(newcomer("m00"));
     for number in 1..40 {
@@ -131,7 +131,7 @@ fn members_that_do_not_rejoin_in_time_are_removed() {
 }
 
 #[test]
-fn the_leader_stays_while_it_rejoins_and_is_replaced_when_it_does_not() {
+fn a_rebalance_replaces_the_group_leader_only_if_it_does_not_rejoin() {
     let mut bench = Bench::stable(&["b", "a"]);
     let a = bench.join(JoinRequest {
         protocols: offers(&["roundrobin", "range"]),
@@ -212,7 +212,7 @@ fn the_first_member_must_send_a_protocol_type_and_a_strategy() {
 }
 
 #[test]
-fn an_unchanged_follower_rejoins_without_a_rebalance() {
+fn a_follower_that_rejoins_with_the_same_metadata_triggers_no_rebalance() {
     let mut bench = Bench::stable(&["a", "b"]);
     let again = bench.join_now(member("b")).unwrap();
     assert_eq!(again.generation, 2);
@@ -239,7 +239,7 @@ fn a_join_retried_before_the_sync_gets_the_same_response() {
 }
 
 #[test]
-fn a_repeated_join_fails_the_pending_one() {
+fn a_members_second_join_fails_its_pending_join_with_rebalance_in_progress() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     let again = bench.join(member("b"));

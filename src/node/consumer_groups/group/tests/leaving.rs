@@ -113,7 +113,7 @@ fn a_member_waiting_in_the_join_phase_needs_no_heartbeat() {
 }
 
 #[test]
-fn an_unresponsive_new_member_is_removed() {
+fn a_new_member_is_removed_after_five_minutes_in_the_join_phase() {
     let mut bench = Bench::stable(&["a"]);
     let very_long = Duration::from_hours(1);
     bench.join(JoinRequest {

@@ -161,7 +161,7 @@ fn a_static_member_may_be_absent_until_its_session_timeout() {
 }
 
 #[test]
-fn a_new_static_member_that_restarts_waits_for_a_slow_rebalance() {
+fn a_restarted_new_static_member_does_not_expire_while_its_join_is_pending() {
     let mut bench = pair();
     bench.join(static_newcomer("ic", "c"));
     let again = bench.join(static_newcomer("ic", "c2"));
@@ -194,7 +194,7 @@ fn static_members_stay_in_the_group_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn the_join_phase_continues_while_only_absent_static_members_remain() {
+fn the_join_phase_of_a_static_group_is_extended_until_a_member_rejoins() {
     let mut bench = Bench::new();
     bench.settle(vec![
         JoinRequest {

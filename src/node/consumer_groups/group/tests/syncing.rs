@@ -186,7 +186,7 @@ fn an_empty_group_accepts_commits_without_a_generation() {
 }
 
 #[test]
-fn a_member_commits_while_others_rejoin_but_not_before_its_sync() {
+fn a_group_accepts_commits_in_the_join_phase_but_not_in_the_sync_phase() {
     let mut bench = Bench::stable(&["a"]);
     let committer = CommitIdentity {
         member_id: "a",

@@ -278,7 +278,7 @@ async fn a_follower_reads_the_log_again_if_it_may_have_missed_a_tombstone() {
     let keys = [0, 1].map(|partition| offset_key("g", "t", partition));
     stage.log.put(Some(&keys[0]), Some(&value.encode()));
     until(async || stage.log.reads() == 1).await;
-    stage.log.hide_movement();
+    stage.log.mute_high_watermark_updates();
     stage.log.put(Some(&keys[0]), None);
     stage.log.put(Some(&keys[1]), Some(&value.encode()));
     stage.log.compact(2);
@@ -359,7 +359,7 @@ async fn an_offset_commit_that_timed_out_but_was_stored_becomes_visible() {
 #[tokio::test]
 async fn the_next_append_applies_an_earlier_one_that_timed_out_but_was_stored() {
     let stage = Stage::leading();
-    stage.log.hide_movement();
+    stage.log.mute_high_watermark_updates();
     stage
         .log
         .set(Mode::TakeAndRefuse(ResponseError::RequestTimedOut));
@@ -372,7 +372,7 @@ async fn the_next_append_applies_an_earlier_one_that_timed_out_but_was_stored() 
 }
 
 #[tokio::test]
-async fn an_append_that_lands_in_another_term_is_not_answered_with_success() {
+async fn an_offset_commit_appended_in_another_term_gets_not_coordinator() {
     let stage = Stage::leading();
     stage.offset(0).await.unwrap();
     stage.log.set(Mode::TakeInTerm(9));
@@ -412,7 +412,7 @@ async fn an_unknown_record_type_does_not_stop_loading() {
 }
 
 #[tokio::test]
-async fn the_driver_fires_timers() {
+async fn a_running_coordinator_removes_a_member_whose_session_times_out() {
     let stage = Stage::leading();
     let joined = stage.join(Duration::from_millis(20)).await.unwrap();
     assert!(matches!(joined, Some(GroupResponse::Join(Ok(_)))));

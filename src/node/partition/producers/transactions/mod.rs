@@ -46,8 +46,8 @@ pub struct TransactionGuard {
 }
 
 impl TransactionGuard {
-    /// Whether a transaction of this producer epoch is open here. If not, the coordinator has to
-    /// confirm that the partition is part of one, before a batch is appended.
+    /// Whether the producer has an open transaction with this epoch on the partition. If not, the coordinator must
+    /// verify the transaction before a batch is appended.
     pub fn is_open(&self, producer_epoch: i16) -> bool {
         self.open_epoch == Some(producer_epoch)
     }
@@ -118,11 +118,11 @@ impl Transactions {
 }
 
 impl ProducerTable {
-    /// Checks a marker before it is appended. Fails if it is from a former coordinator, or for a former
-    /// producer. A repeated marker is a duplicate, also if the next transaction has begun.
+    /// Checks a transaction marker before it is appended. Fails if its coordinator epoch or producer epoch is stale. A
+    /// repeated marker is a duplicate, even if the next transaction has begun.
     ///
-    /// Outcomes are compared only up to the last coordinator epoch. A later coordinator may have lost the
-    /// end of its log, and then uses the same offsets again.
+    /// Duplicates are detected by the offset of the outcome in the coordinator's log. A marker with a newer coordinator
+    /// epoch is never a duplicate: that coordinator may have lost entries and reused their offsets.
     pub fn check_marker(&self, marker: &Marker) -> Result<SequenceCheck, ResponseError> {
         let Some(producer) = self.by_id.get(&marker.producer_id) else {
             return Ok(SequenceCheck::Fresh);
@@ -160,10 +160,11 @@ impl ProducerTable {
         }
     }
 
-    /// Checks a new batch of an idempotent producer. `guard` belongs to a transactional batch. If a
-    /// marker was written since the guard was taken, the client has to repeat its request: the batch
-    /// may be the first one of the next transaction. That fails with `NotEnoughReplicas`. A
-    /// non-transactional batch in an open transaction gets `InvalidTxnState`.
+    /// Checks a new batch against its producer's transaction state. `guard` is `Some` for a transactional batch.
+    ///
+    /// Fails with the retriable `NotEnoughReplicas` if a marker was written after `guard` was taken, because the batch
+    /// may belong to the next transaction. Fails with `InvalidTxnState` for a non-transactional batch in an open
+    /// transaction.
     pub fn check_transaction(
         &self,
         producer_id: i64,
@@ -179,7 +180,7 @@ impl ProducerTable {
         }
     }
 
-    /// Opens a transaction with an appended transactional batch, unless the producer has one.
+    /// Opens the producer's transaction at `base_offset`. Does nothing if one is open or the producer is unknown.
     pub fn open_transaction(&mut self, producer_id: i64, base_offset: i64) {
         if let Some(producer) = self.by_id.get_mut(&producer_id)
             && producer.transaction.first_offset.is_none()

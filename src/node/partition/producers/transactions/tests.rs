@@ -48,7 +48,7 @@ fn restored(table: &ProducerTable) -> ProducerTable {
 }
 
 #[test]
-fn a_commit_makes_records_stable() {
+fn a_commit_marker_lets_the_last_stable_offset_advance() {
     let mut table = opened();
     append(&mut table, PRODUCER, 11);
     assert_eq!(table.first_unstable(), Some(10));
@@ -156,7 +156,7 @@ fn a_batch_verified_before_a_marker_is_rejected_after_it() {
 }
 
 #[test]
-fn a_marker_without_an_open_transaction_still_invalidates_earlier_guards() {
+fn a_batch_verified_before_a_marker_is_rejected_even_if_no_transaction_was_open() {
     let mut table = ProducerTable::default();
     let guard = table.transaction_guard(PRODUCER);
     table.end_transaction(&marker(TransactionResult::Abort), 5);
@@ -287,7 +287,7 @@ fn a_later_coordinator_that_has_lost_entries_can_end_a_transaction() {
 }
 
 #[test]
-fn a_restored_marker_is_applied_only_if_its_outcome_is_missing() {
+fn a_marker_restored_after_data_loss_is_accepted_only_if_it_was_not_applied_before() {
     let mut table = opened();
     let first = Marker {
         outcome: Some(5),

@@ -6,7 +6,7 @@ use serde_json::Value;
 use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
 use super::Parsed;
-use super::object::{invalid, shown, wrong};
+use super::object::{invalid, shown, wrong_type};
 
 /// Whether a date that names a whole day, month or other period means its first or its last ms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub fn of_value(value: &Value, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
             None => invalid(format!("[{number}] is not a time in ms")),
         },
         Value::String(text) => of_text(text, now_ms, rounding),
-        other => Err(wrong("date", "a string or a number", other)),
+        other => Err(wrong_type("date", "a string or a number", other)),
     }
 }
 
@@ -55,8 +55,8 @@ pub fn of_text(text: &str, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     }
 }
 
-/// The first and the last ms of the period that a date names, such as a day or a month. `None` if
-/// the text is not a date, or if the index cannot hold it.
+/// The first and the last ms of the period that a date names, such as a day or a month. `None` if the text is not a
+/// date, or is outside the index's range of `i64` nanoseconds (about 1678 to 2261).
 pub fn span(text: &str) -> Option<(i64, i64)> {
     let (from, unit) = literal(text)?;
     let span = (to_ms(from)?, to_ms(last_of(from, unit)?)?);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_keeps_the_precision_of_its_literal() {
+    fn a_partial_date_rounds_to_the_start_or_end_of_the_period_that_it_names() {
         assert_eq!(down("1970-01-01"), 0);
         assert_eq!(down("1970-01-01T00:00:01.5Z"), 1_500);
         assert_eq!(down("1970-01-01T02:00+02:00"), 0);

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::object::{invalid, lists, number_of, plain_text, shown, wrong};
+use super::object::{invalid, lists, number_of, plain_text, shown, wrong_type};
 use super::{Parsed, date_math};
 use crate::node::search::{Field, Scalar};
 
@@ -78,7 +78,7 @@ pub fn scalar(value: &Value) -> Parsed<Scalar> {
     let truth = || value.as_bool().map(Scalar::Bool);
     let text = || value.as_str().map(|text| Scalar::Text(text.to_owned()));
     let scalar = number().or_else(fraction).or_else(truth).or_else(text);
-    scalar.ok_or_else(|| wrong("value", "a string, a number or a boolean", value))
+    scalar.ok_or_else(|| wrong_type("value", "a string, a number or a boolean", value))
 }
 
 /// Reads text as a number or a boolean, such as `404` or `true`. `None` for any other text.

@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use super::field::{field, scalar, value_of, weighted_field};
-use super::object::{RequestObject, invalid, list, plain_text, shown, texts, wrong};
+use super::object::{RequestObject, invalid, list, plain_text, shown, texts, wrong_type};
 use super::query::{all_of, any_of, boosted, weighted};
-use super::range::spanned;
+use super::range::period_query;
 use super::{MAX_PATTERN, ParseContext, Parsed};
 use crate::node::search::{Field, Operator, Query, Scalar};
 
@@ -70,7 +70,7 @@ pub fn matching(body: &Value) -> Parsed<Query> {
     leaf.boosted(query)
 }
 
-/// Parses `operator` or `default_operator`. Fails unless it is `and`, `or` or missing, which means `or`.
+/// Parses `operator` or `default_operator`: `and` or `or` (the default), ignoring case. Fails on any other value.
 pub fn words(operator: Option<&str>) -> Parsed<Operator> {
     match operator {
         None => Ok(Operator::Any),
@@ -99,7 +99,7 @@ pub fn in_field(field: &Field, text: String, words: Operator) -> Parsed<Query> {
         // the time is 0 here.
         return exactly(field, &[Value::String(text)], 0);
     }
-    let span = spanned(field, &text);
+    let span = period_query(field, &text);
     let field = field.clone();
     let query = Query::Match { field, text, words };
     Ok(any_of(std::iter::once(query).chain(span)))
@@ -117,7 +117,7 @@ fn has_values(field: &Field) -> bool {
 fn exactly(field: &Field, wanted: &[Value], now_ms: i64) -> Parsed<Query> {
     let (mut values, mut spans) = (Vec::new(), Vec::new());
     for value in wanted {
-        let span = value.as_str().and_then(|text| spanned(field, text));
+        let span = value.as_str().and_then(|text| period_query(field, text));
         if span.is_none() || matches!(field, Field::Path(_)) {
             values.push(value_of(field, value, now_ms)?);
         }
@@ -130,14 +130,14 @@ fn exactly(field: &Field, wanted: &[Value], now_ms: i64) -> Parsed<Query> {
 
 /// A query for adjacent words in a field. If `text` is a date, it matches the whole day or month. Fails if
 /// the field holds only numbers or dates and `text` is not one.
-pub fn phrased(field: &Field, text: String, slop: u32) -> Parsed<Query> {
+pub fn phrase_query(field: &Field, text: String, slop: u32) -> Parsed<Query> {
     if has_values(field) {
         return in_field(field, text, Operator::Any);
     }
     if let Field::Keyword(_) = field {
         return Ok(one_term(field, Scalar::Text(text)));
     }
-    let span = spanned(field, &text);
+    let span = period_query(field, &text);
     let field = field.clone();
     let query = Query::Phrase { field, text, slop };
     Ok(any_of(std::iter::once(query).chain(span)))
@@ -148,7 +148,7 @@ pub fn phrase(body: &Value) -> Parsed<Query> {
     let leaf = FieldClause::read("match_phrase", body, "query", "query, boost, slop")?;
     let slop = leaf.options.map(|options| options.count("slop"));
     let slop = checked_slop(slop.transpose()?.flatten().unwrap_or(0))?;
-    leaf.boosted(phrased(&leaf.field, leaf.text()?, slop)?)
+    leaf.boosted(phrase_query(&leaf.field, leaf.text()?, slop)?)
 }
 
 /// Returns a phrase's `slop` (how far its words may move) as a `u32`. Fails if it exceeds `MAX_SLOP`.
@@ -178,7 +178,7 @@ pub fn multi_match(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
         let (field, weight) = weighted_field(name)?;
         let text = text.clone();
         let query = match kind {
-            "phrase" => phrased(&field, text, slop)?,
+            "phrase" => phrase_query(&field, text, slop)?,
             "best_fields" | "most_fields" => in_field(&field, text, words)?,
             other => {
                 let other = shown(other);
@@ -209,7 +209,7 @@ pub fn terms(body: &Value, scope: &ParseContext) -> Parsed<Query> {
         return invalid("[terms] takes one field and [boost]");
     };
     let Value::Array(values) = values else {
-        return Err(wrong("terms", "an array", values));
+        return Err(wrong_type("terms", "an array", values));
     };
     check_count("terms", values.len(), MAX_VALUES)?;
     boosted(exactly(&field(name)?, values, scope.now_ms)?, object)
@@ -315,7 +315,7 @@ pub fn ids(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     for value in values {
         scope.enter(1)?;
         let Value::String(id) = value else {
-            return Err(wrong("ids.values", "an array of strings", value));
+            return Err(wrong_type("ids.values", "an array of strings", value));
         };
         // An id of any other form matches no record.
         if let Some((partition, offset)) = record_id(id) {

@@ -25,7 +25,7 @@ use super::error::ErrorResponse;
 pub use date_math::length;
 pub use leaf::record_id;
 pub use object::{RequestObject, invalid, lists, shown, texts};
-pub use params::{Params, TOPICS, wrong};
+pub use params::{Params, TOPICS, wrong_value};
 pub use request::{SearchRequest, count_params, count_request, search_params, search_request};
 pub use source::{SourceFilter, fits};
 

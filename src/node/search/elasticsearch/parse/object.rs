@@ -30,7 +30,7 @@ impl<'a> RequestObject<'a> {
     pub fn open(place: &'a str, value: &'a Value) -> Parsed<Self> {
         match value {
             Value::Object(fields) => Ok(Self { place, fields }),
-            other => Err(wrong(place, "an object", other)),
+            other => Err(wrong_type(place, "an object", other)),
         }
     }
 
@@ -103,7 +103,7 @@ impl<'a> RequestObject<'a> {
         let Some(value) = self.get(key) else {
             return Ok(None);
         };
-        let wrong = || wrong(&format!("{}.{key}", self.place), expected, value);
+        let wrong = || wrong_type(&format!("{}.{key}", self.place), expected, value);
         read(value).map(Some).ok_or_else(wrong)
     }
 }
@@ -128,7 +128,7 @@ pub fn invalid<T>(reason: impl Into<String>) -> Parsed<T> {
 }
 
 /// The error for a value of the wrong type.
-pub fn wrong(place: &str, expected: &str, value: &Value) -> ErrorResponse {
+pub fn wrong_type(place: &str, expected: &str, value: &Value) -> ErrorResponse {
     let kind = match value {
         Value::Null => "null",
         Value::Bool(_) => "a boolean",
@@ -169,7 +169,7 @@ pub fn list(value: &Value) -> &[Value] {
 pub fn texts(place: &str, value: &Value) -> Parsed<Vec<String>> {
     let text = |value: &Value| match value {
         Value::String(text) => Ok(text.clone()),
-        other => Err(wrong(place, "a string or an array of strings", other)),
+        other => Err(wrong_type(place, "a string or an array of strings", other)),
     };
     list(value).iter().map(text).collect()
 }
@@ -179,6 +179,6 @@ pub fn plain_text(place: &str, value: &Value) -> Parsed<String> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
-        other => Err(wrong(place, "a string, a number or a boolean", other)),
+        other => Err(wrong_type(place, "a string, a number or a boolean", other)),
     }
 }

@@ -19,8 +19,8 @@ pub struct Params {
 }
 
 impl Params {
-    /// Reads a query string. A parameter that is in none of the comma-separated lists is an error. So is a
-    /// query string longer than `MAX_BYTES`.
+    /// Parses a URL query string. `known` holds comma-separated lists of the route's own parameters. Fails on an
+    /// unknown parameter, or if `line` is longer than `MAX_BYTES`.
     pub fn read(line: &str, known: &[&str]) -> Parsed<Self> {
         if line.len() > MAX_BYTES {
             let reason = format!("the parameters are longer than {MAX_BYTES} bytes");
@@ -42,21 +42,21 @@ impl Params {
         self.values.get(key).map(String::as_str)
     }
 
-    /// A boolean; a parameter without a value is true. A missing one is `otherwise`. Fails on values other
-    /// than `true` and `false`.
+    /// The parameter `key` as a boolean: true if it has no value, and `otherwise` if it is missing. Fails on values
+    /// other than `true` and `false`.
     pub fn flag(&self, key: &str, otherwise: bool) -> Parsed<bool> {
         match self.get(key) {
             None => Ok(otherwise),
             Some("" | "true") => Ok(true),
             Some("false") => Ok(false),
-            Some(other) => Err(wrong(key, "true or false", other)),
+            Some(other) => Err(wrong_value(key, "true or false", other)),
         }
     }
 
     /// The parameter `key` as a non-negative integer. `None` if it is missing. Fails on any other value.
     pub fn count(&self, key: &str) -> Parsed<Option<usize>> {
         let count = |text: &str| {
-            let wrong = |_| wrong(key, "a whole number from 0", text);
+            let wrong = |_| wrong_value(key, "a whole number from 0", text);
             text.parse().map_err(wrong)
         };
         self.get(key).map(count).transpose()
@@ -70,7 +70,7 @@ impl Params {
 }
 
 /// The error for a parameter with an invalid value.
-pub fn wrong(key: &str, expected: &str, value: &str) -> ErrorResponse {
+pub fn wrong_value(key: &str, expected: &str, value: &str) -> ErrorResponse {
     let value = shown(value);
     ErrorResponse::argument(format!("[{key}] must be {expected}, not [{value}]"))
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::object::{RequestObject, invalid, list, shown, wrong};
+use super::object::{RequestObject, invalid, list, shown, wrong_type};
 use super::{ParseContext, Parsed, leaf, lucene, range};
 use crate::node::search::Query;
 
@@ -103,7 +103,13 @@ pub fn at_least(value: Option<&Value>, count: usize, default: usize) -> Parsed<u
         None => return Ok(default),
         Some(Value::Number(number)) => number.as_i64().map(|number| from_number(number, count)),
         Some(Value::String(text)) => from_text(text, count),
-        Some(other) => return Err(wrong("minimum_should_match", "a number or a string", other)),
+        Some(other) => {
+            return Err(wrong_type(
+                "minimum_should_match",
+                "a number or a string",
+                other,
+            ));
+        }
     };
     let text = || shown(&value.map_or_else(String::new, Value::to_string));
     match parsed {

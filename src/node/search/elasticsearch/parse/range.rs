@@ -45,8 +45,8 @@ pub fn range(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     boosted(range.query()?, object)
 }
 
-/// Builds a range query. If an end is read as a date, four digits are a year, and other numbers are ms since
-/// the epoch. Fails if an end is not a valid value for the field.
+/// Builds a range query on `field`. In a date bound, a four-digit number is a year, and any other number is ms since
+/// the epoch. Fails if a bound is not a valid value for the field.
 pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query> {
     let range = WrittenRange {
         field,
@@ -59,7 +59,7 @@ pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query
 
 /// A query for the whole day or month that a date such as `2026-01` names. `None` if the text is
 /// not a date or names an exact time, or if the field has no dates.
-pub fn spanned(field: &Field, text: &str) -> Option<Query> {
+pub fn period_query(field: &Field, text: &str) -> Option<Query> {
     let has_dates = matches!(field, Field::Path(_) | Field::Timestamp | Field::Date);
     let (first, last) = date_math::span(text).filter(|_| has_dates)?;
     (first < last).then(|| Query::Range {

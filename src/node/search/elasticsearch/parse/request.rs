@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use super::aggregations::aggregations;
-use super::object::{RequestObject, invalid, wrong};
+use super::object::{RequestObject, invalid, wrong_type};
 use super::params::{Params, TOPICS};
 use super::query::query;
 use super::source::SourceFilter;
@@ -155,7 +155,11 @@ fn count_to(object: RequestObject, params: &Params) -> Parsed<u64> {
         Some(Value::Bool(false)) => Ok(0),
         Some(value) => match value.as_u64() {
             Some(count) => Ok(count.saturating_add(1)),
-            None => Err(wrong("track_total_hits", "a boolean or a number", &value)),
+            None => Err(wrong_type(
+                "track_total_hits",
+                "a boolean or a number",
+                &value,
+            )),
         },
     }
 }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::Parsed;
 use super::field::field;
-use super::object::{RequestObject, invalid, list, shown, wrong};
+use super::object::{RequestObject, invalid, list, shown, wrong_type};
 use crate::node::search::{Field, Order, SortCriterion, SortKey};
 
 const MAX_KEYS: usize = 8;
@@ -49,7 +49,7 @@ fn one(value: &Value) -> Parsed<SortCriterion> {
             (name, Value::String(order)) => by(name, Some(order)),
             (name, options) => with_options(name, options),
         },
-        other => Err(wrong("sort", "a string or an object", other)),
+        other => Err(wrong_type("sort", "a string or an object", other)),
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Parsed;
-use super::object::{RequestObject, invalid, texts, wrong};
+use super::object::{RequestObject, invalid, texts, wrong_type};
 
 const MAX_PATTERNS: usize = 100;
 
@@ -38,7 +38,7 @@ impl SourceFilter {
                 let includes = patterns("includes", "include")?;
                 Self::paths(includes, patterns("excludes", "exclude")?)
             }
-            other => Err(wrong(
+            other => Err(wrong_type(
                 "_source",
                 "a boolean, a string, an array or an object",
                 other,

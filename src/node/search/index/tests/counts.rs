@@ -80,7 +80,7 @@ impl Talk {
 }
 
 #[test]
-fn terms_over_many_splits_are_counted_exactly() {
+fn a_terms_aggregation_over_many_splits_has_exact_counts() {
     let talk = Talk::of(20);
     let total: u64 = talk.counts.values().sum();
     for size in [1, 3, 10, 40, 200] {
@@ -154,7 +154,7 @@ fn merging_across_nodes_reports_the_doc_count_error_bound() {
 }
 
 #[test]
-fn every_kind_of_intermediate_result_round_trips() {
+fn intermediate_aggregation_results_round_trip_through_messagepack() {
     let talk = Talk::of(2);
     let asked = json!({
         "t": { "terms": { "field": "w.keyword" }, "aggs": { "m": { "avg": { "field": "_offset" } } } },

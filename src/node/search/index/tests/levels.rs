@@ -223,7 +223,7 @@ fn a_removed_split_stays_readable_for_running_searches() {
 }
 
 #[test]
-fn foreign_splits_and_leftover_build_directories_are_removed() {
+fn splits_of_another_partition_and_leftover_build_directories_are_removed() {
     let mut fixture = Fixture::new();
     fixture.push_many(61_000);
     fixture.settle();

@@ -148,7 +148,7 @@ fn range_queries_match_numbers_dates_and_text() {
 }
 
 #[test]
-fn digits_match_both_numbers_and_dates() {
+fn an_integer_in_a_query_matches_numbers_and_dates_in_epoch_milliseconds() {
     let fixture = Fixture::of(&[
         r#"{"when":"2024-01-10T12:00:00Z","price":-15.375}"#,
         r#"{"when":1704888000000,"price":15}"#,

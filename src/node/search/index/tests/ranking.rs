@@ -265,7 +265,7 @@ fn the_document_timestamp_falls_back_to_the_record_timestamp() {
 }
 
 #[test]
-fn sort_fields_without_a_value_are_reported() {
+fn a_search_reports_sort_fields_that_no_record_has_as_unmapped() {
     let mut fixture = Fixture::of(&[r#"{"user":{"name":"a"}}"#]);
     fixture.push_record(
         None,

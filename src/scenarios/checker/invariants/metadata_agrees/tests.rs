@@ -57,7 +57,7 @@ fn a_missing_leader_or_incomplete_isr_is_a_violation_even_if_all_nodes_agree() {
 }
 
 #[test]
-fn a_record_from_an_epoch_after_the_last_one_is_a_violation() {
+fn a_record_with_a_higher_leader_epoch_than_the_final_metadata_is_a_violation() {
     let mut log = copy(1, &[0]);
     log.records.epochs.clear();
     log.records.push_epoch(0, 99);

@@ -128,7 +128,7 @@ async fn healing_one_cut_leaks_no_bytes_through_another() {
 }
 
 #[tokio::test]
-async fn a_silent_node_or_a_slow_link_does_not_prove_a_cut() {
+async fn a_probe_does_not_mistake_a_silent_node_or_a_slow_link_for_a_cut() {
     let cluster = Cluster::new(2).await;
     let probe = cluster.relays.probes(&crate::model::Engine::Own).remove(0);
     let slow = LinkFault::Slow {

@@ -55,8 +55,8 @@ pub struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// An empty session cache whose ids start after `last_id`. That should be random, so that a client of an earlier
-    /// process does not continue the session of another client.
+    /// An empty cache whose session ids start after `last_id`. Pass a random value, so that ids from before a broker
+    /// restart do not match new sessions.
     pub fn new(last_id: i32) -> Self {
         Self {
             sessions: HashMap::new(),

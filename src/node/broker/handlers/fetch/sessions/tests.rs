@@ -105,7 +105,7 @@ fn with_records(partition: i32) -> PartitionData {
 }
 
 #[test]
-fn a_session_starts_with_epoch_0_and_goes_on_with_1() {
+fn epoch_0_opens_a_fetch_session_and_epoch_1_updates_its_partitions() {
     let mut stage = Stage::new();
     let mut request = asks(0, 0, &[(0, 5), (1, 6)]);
     let begun = stage.begin(&mut request).unwrap();
@@ -155,7 +155,7 @@ fn a_fetch_session_cannot_mix_topic_names_and_topic_ids() {
 }
 
 #[test]
-fn topics_with_the_same_partitions_are_kept_apart_by_their_ids() {
+fn a_fetch_session_distinguishes_equal_partition_numbers_by_topic_id() {
     let mut stage = Stage::new();
     let (old, new) = (Uuid::from_u128(1), Uuid::from_u128(2));
     let topic = |id| {
@@ -178,7 +178,7 @@ fn topics_with_the_same_partitions_are_kept_apart_by_their_ids() {
 }
 
 #[test]
-fn a_session_without_partitions_ends() {
+fn a_fetch_session_closes_when_its_last_partition_is_removed() {
     let mut stage = Stage::new();
     let id = stage.start(2);
     let mut request = forgets(asks(id, 1, &[]), &[1, 5]);
@@ -276,7 +276,7 @@ fn full_stage() -> (Stage, Vec<i32>) {
 }
 
 #[test]
-fn a_young_session_is_not_evicted() {
+fn a_full_cache_does_not_evict_a_session_in_its_first_two_minutes() {
     let (mut stage, _) = full_stage();
     assert_eq!(stage.start(100), 0);
     stage.now += EVICTION_AGE;
@@ -297,7 +297,7 @@ fn the_least_recently_used_session_is_evicted() {
 }
 
 #[test]
-fn a_larger_session_evicts_the_smallest_established_one() {
+fn a_larger_session_evicts_the_smallest_one_used_for_over_two_minutes() {
     let (mut stage, ids) = full_stage();
     stage.now += EVICTION_AGE + Duration::from_secs(1);
     for id in &ids {

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use self::cursor::{Conjunction, Cursor, Word};
 use super::field::{field, weighted_field};
-use super::leaf::{self, has_field, in_field, phrased, words};
+use super::leaf::{self, has_field, in_field, phrase_query, words};
 use super::object::{RequestObject, invalid, shown, texts};
 use super::query::{any_of, at_least, boosted, weighted};
 use super::range::between;
@@ -182,7 +182,7 @@ impl QueryStringParser<'_, '_> {
             Some('"') => {
                 let (text, slop) = cursor.phrase()?;
                 let slop = leaf::checked_slop(slop)?;
-                in_each(fields, |field| phrased(field, text.clone(), slop))
+                in_each(fields, |field| phrase_query(field, text.clone(), slop))
             }
             Some('/') => {
                 let pattern = leaf::checked_regex(cursor.regex()?)?;

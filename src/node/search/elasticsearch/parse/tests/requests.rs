@@ -134,7 +134,7 @@ fn aggregations_are_normalized_for_tantivy() {
 }
 
 #[test]
-fn a_week_begins_on_monday() {
+fn weekly_date_histogram_buckets_begin_on_monday() {
     let histogram = json!({ "field": "_timestamp", "calendar_interval": "week" });
     let mut weekly = json!({ "aggs": { "weeks": { "date_histogram": histogram } } });
     let aggregations = request(&weekly, "").search_query.aggregations.unwrap();

@@ -57,13 +57,13 @@ def kinds(application, severity):
 def passes(binary, service, *options):
     application = run_with_fault(binary, command(EXAMPLES / service), *options)
     assert application["verdict"] == "pass", application["text"]
-    assert kinds(application, "warning") <= {"consumed-again"}, application["text"]
+    assert not kinds(application, "warning"), application["text"]
 
 
 def fails(binary, service, kind, *options):
     application = run_with_fault(binary, command(EXAMPLES / service), *options)
     assert application["verdict"] == "fail", application["text"]
-    assert kinds(application, "error") - {"no-idempotence"} == {kind}, application["text"]
+    assert kinds(application, "error") - {"no-idempotence", "early-commit"} == {kind}, application["text"]
 
 
 def produce_with_fault(binary, producer, idempotence, *fault):

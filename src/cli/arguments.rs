@@ -7,9 +7,9 @@ use clap::{CommandFactory, Parser, Subcommand};
 use serde_json::json;
 
 use super::commands::{
-    bench, completions, consume, disk, doctor, down, engine, env, faults, heal, logs, ls, metrics,
-    net, node, nodes, ports, produce, repair, run, scenario, search, status, supervise, topic, ui,
-    up, verdict, verify,
+    bench, completions, consume, crash_test, disk, doctor, down, engine, env, faults, heal, logs,
+    ls, metrics, net, node, nodes, ports, produce, repair, run, scenario, search, status,
+    supervise, topic, ui, up, verdict, verify,
 };
 use super::output::outcome::{CommandResult, Outcome};
 use super::output::printer::{Global, Printer};
@@ -76,6 +76,8 @@ pub enum Command {
     Env(env::Args),
     /// Run a command with a temporary cluster, optionally under faults
     Run(run::Args),
+    /// Find out what a service loses or repeats when it crashes
+    CrashTest(crash_test::Args),
     /// Check what the clients of a cluster lost, skipped or repeated
     Verdict(verdict::Args),
     /// Run fault scenarios and check the result
@@ -166,6 +168,7 @@ pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Compare(args) => scenario::compare::run(printer, &args),
         Command::Engine(args) => engine::run(&args),
         Command::ExecEngine { spec } => engine::exec(&spec),
+        Command::CrashTest(args) => crash_test::run(printer, &args),
         Command::Verdict(args) => verdict::run(printer, &args),
         Command::Doctor(args) => doctor::run(printer, &args),
         Command::Repair(args) => repair::run(printer, &args),

@@ -9,16 +9,17 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsRequest, ApiVersionsResponse,
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    DescribeConfigsRequest, DescribeConfigsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
-    ElectLeadersRequest, ElectLeadersResponse, EndTxnRequest, EndTxnResponse, FetchRequest,
-    FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest,
-    HeartbeatResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    InitProducerIdRequest, InitProducerIdResponse, JoinGroupRequest, JoinGroupResponse,
-    LeaveGroupRequest, LeaveGroupResponse, ListOffsetsRequest, ListOffsetsResponse,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, MetadataRequest,
-    MetadataResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
-    OffsetFetchResponse, ProduceRequest, ProduceResponse, RequestKind, ResponseKind,
-    SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    DescribeConfigsRequest, DescribeConfigsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
+    DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest, ElectLeadersResponse,
+    EndTxnRequest, EndTxnResponse, FetchRequest, FetchResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, InitProducerIdRequest, InitProducerIdResponse,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListOffsetsRequest,
+    ListOffsetsResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
+    ProduceRequest, ProduceResponse, RequestKind, ResponseKind, SyncGroupRequest,
+    SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
 pub trait Api: Sized + Into<RequestKind> {
@@ -63,6 +64,7 @@ apis! {
     DeleteRecords 1 DeleteRecordsRequest DeleteRecordsResponse;
     DeleteTopics 5 DeleteTopicsRequest DeleteTopicsResponse;
     DescribeConfigs 4 DescribeConfigsRequest DescribeConfigsResponse;
+    DescribeGroups 4 DescribeGroupsRequest DescribeGroupsResponse;
     DescribeQuorum 0 DescribeQuorumRequest DescribeQuorumResponse;
     ElectLeaders 1 ElectLeadersRequest ElectLeadersResponse;
     EndTxn 3 EndTxnRequest EndTxnResponse;
@@ -76,6 +78,7 @@ apis! {
     ListOffsets 6 ListOffsetsRequest ListOffsetsResponse;
     Metadata 12 MetadataRequest MetadataResponse;
     OffsetCommit 8 OffsetCommitRequest OffsetCommitResponse;
+    OffsetDelete 0 OffsetDeleteRequest OffsetDeleteResponse;
     OffsetFetch 7 OffsetFetchRequest OffsetFetchResponse;
     Produce 9 ProduceRequest ProduceResponse;
     SyncGroup 3 SyncGroupRequest SyncGroupResponse;

@@ -39,7 +39,7 @@ pub enum ScenarioError {
     /// The scenario cannot run on this cluster.
     #[error("{0}")]
     Unsupported(String),
-    /// A command of `--fault-commands` failed.
+    /// A command of the user failed.
     #[error("`{command}` failed: {why}")]
     Command { command: String, why: String },
     /// The scenario needs search, and the cluster runs without it.

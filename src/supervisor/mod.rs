@@ -33,8 +33,8 @@ pub use api::{
     ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
     DiskFault, Fault, FaultApi, FaultId, FileClass, HealScope, InjectedFault, LastErrors,
     LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats, NodeState, NodeView,
-    Problem, ProcessExit, ProcessFault, RequestFilter, Selector, StartPhase, escape, is_error,
-    last_line, traffic,
+    Problem, ProcessExit, ProcessFault, RequestFilter, Selector, ServiceFault, StartPhase, escape,
+    is_error, last_line, traffic,
 };
 pub use control::election::leader_for;
 pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard, locate, wipe};
@@ -46,7 +46,9 @@ pub use handle::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
 pub use process::init::run_as_init;
 pub use process::spawn::{ExitWatcher, Spawner, exec_engine, shell_command};
 pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
-pub use process::user_command::{ProcessGroup, StdoutTarget, UserCommand, has_terminal};
+pub use process::user_command::{
+    ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output,
+};
 pub use run::supervise;
 pub use startup::error::{PortConflict, StartError};
 pub use startup::prepare::{DryRun, dry_run, refuse_contradiction};

@@ -3,6 +3,7 @@
 pub mod bench;
 pub mod completions;
 pub mod consume;
+pub mod crash_test;
 pub mod disk;
 pub mod doctor;
 pub mod down;

@@ -1,5 +1,6 @@
 //! `run -- CMD`: runs a command with an ephemeral cluster, if asked under faults and with a verdict.
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -28,7 +29,7 @@ use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
 use crate::scenarios::checker::Conclusion;
 use crate::supervisor::{
     ClusterDir, ClusterEvent, ClusterHandle, ClusterName, Fault, LaunchRequest, ProcessGroup,
-    StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, sweep,
+    ServiceFault, StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, sweep,
 };
 
 /// Success, SIGINT and SIGTERM. The signals are the usual ways to end a service.
@@ -183,6 +184,7 @@ async fn within_cluster(
         spec,
         handle,
         kill: Notify::new(),
+        is_terminated: Cell::new(false),
         ended: CancellationToken::new(),
     };
     let (exit, mut outcome) = if application.spec.client_links.is_some() {
@@ -205,7 +207,11 @@ async fn within_cluster(
     };
     let code = exit_code(exit);
     outcome.data["exit_code"] = json!(code);
-    if code != 0 {
+    // A service without a signal handler ends with 143 when the user stops it.
+    let was_stopped = application.is_terminated.get()
+        && code == 128 + Signal::SIGTERM as i32
+        && !outcome.data["application"].is_null();
+    if code != 0 && !was_stopped {
         outcome.exit = Exit::Child(u8::try_from(code).unwrap_or(u8::MAX));
     }
     Ok(outcome)
@@ -219,7 +225,7 @@ fn exit_code(exit: ExitStatus) -> i32 {
 async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> CommandResult {
     let mut options = args.verdict.options();
     options.failed_with = Some(code).filter(|code| !ORDINARY_EXITS.contains(code));
-    options.needs_faults = !args.faults.is_empty();
+    options.faults.clone_from(&args.faults);
     let report = tokio::select! {
         report = verdict::check(cluster, &options) => report?,
         _ = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
@@ -235,7 +241,7 @@ async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> 
 }
 
 /// `None` if the page would replace a file that is not an earlier verdict.
-fn default_directory() -> Option<&'static Path> {
+pub fn default_directory() -> Option<&'static Path> {
     let directory = Path::new("report");
     let page = directory.join(verdict::PAGE);
     let is_ours = std::fs::read_to_string(&page)
@@ -250,6 +256,8 @@ struct Application<'a> {
     spec: ClusterSpec,
     handle: ClusterHandle,
     kill: Notify,
+    /// Whether this process has passed a SIGTERM on to the command.
+    is_terminated: Cell<bool>,
     /// Ends the faults.
     ended: CancellationToken,
 }
@@ -272,6 +280,7 @@ impl Application<'_> {
         let driver = FaultDriver {
             handle: &self.handle,
             spec: &self.spec,
+            rules: &self.args.verdict.options().rules,
             ended: &self.ended,
             kill_application: &self.kill,
         };
@@ -305,13 +314,14 @@ impl Application<'_> {
                     }
                 }
                 _ = terminations.recv() => {
+                    self.is_terminated.set(true);
                     self.ended.cancel();
                     child.signal_all(Signal::SIGTERM).await.map_err(failed)?;
                 }
                 () = self.kill.notified(), if !self.ended.is_cancelled() => {
                     child.signal_all(Signal::SIGKILL).await.map_err(failed)?;
                     child.wait().await.map_err(failed)?;
-                    self.handle.inject(Fault::ApplicationKill, None).await?;
+                    self.handle.inject(Fault::Application(ServiceFault::Kill), None).await?;
                     self.printer.say(self.printer.event_line("the command was killed, and starts again"));
                     child = self.spawn().await?;
                 }

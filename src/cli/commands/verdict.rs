@@ -13,15 +13,15 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 use crate::model::{defaults, parse_duration};
 use crate::scenarios::ScenarioError;
-use crate::scenarios::application::report::{
-    ApplicationReport, FindingKind, NOT_VISIBLE, Severity,
-};
+use crate::scenarios::application::finding::{FindingKind, Severity};
+use crate::scenarios::application::report::{ApplicationReport, NOT_VISIBLE};
 use crate::scenarios::application::rule::Rule;
-use crate::scenarios::application::{VerdictOptions, verdict};
+use crate::scenarios::application::{Recording, VerdictOptions, verdict};
 use crate::scenarios::checker::Conclusion;
-use crate::scenarios::report::application_html;
+use crate::scenarios::report::{application_html, application_junit};
 use crate::supervisor::escape;
 
+pub const RECORDING_EXTENSION: &str = "msgpack";
 pub const PAGE: &str = "report.html";
 
 #[derive(Debug, clap::Args)]
@@ -49,7 +49,8 @@ pub struct Args {
 
 #[derive(Debug, clap::Args)]
 pub struct VerdictArgs {
-    /// 'A -> B': each key of topic A is in topic B; '=>': exactly once; 'A.id -> B.order_id': JSON fields
+    /// 'A -> B': each key of topic A is in topic B; '=>': exactly once; 'A.id -> B.order_id': JSON fields;
+    /// 'A -> B|C': in either; 'A.id -> B.id in order'; 'A -> exec:COMMAND': in the lines that it prints
     #[arg(long, value_name = "RULE", help_heading = "Verdict")]
     expect: Vec<Rule>,
     /// Count warnings as errors
@@ -66,7 +67,7 @@ pub struct VerdictArgs {
     /// Longest wait until the topics are quiet [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = "Verdict")]
     settle: Option<Duration>,
-    /// Write report.html to this directory
+    /// Write report.html, junit.xml and the recording for `verify` to this directory
     #[arg(long, value_name = "DIR", help_heading = "Verdict")]
     pub report: Option<PathBuf>,
 }
@@ -124,7 +125,15 @@ pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<
         let path = directory.join(PAGE);
         match std::fs::create_dir_all(directory)
             .and_then(|()| std::fs::write(&path, application_html(report)))
-        {
+            .and_then(|()| std::fs::write(directory.join("junit.xml"), application_junit(report)))
+            .and_then(|()| {
+                std::fs::write(
+                    directory
+                        .join("recording")
+                        .with_extension(RECORDING_EXTENSION),
+                    report.recording.encode(),
+                )
+            }) {
             Ok(()) => page = Some(path.display().to_string()),
             Err(error) => warnings.push(format!("cannot write {}: {error}", path.display())),
         }
@@ -138,16 +147,15 @@ pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<
         Conclusion::Fail => (Exit::Failed, "APPLICATION_FAILED"),
         _ => (Exit::Inconclusive, "INCONCLUSIVE"),
     };
-    let worst = &report.findings[0];
     outcome.with_error(Failure::new(
         exit,
         code,
-        format!("{}: {}", worst.subject, worst.message),
+        report.headline().unwrap_or_default(),
     ))
 }
 
 fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
-    let faults = report.traffic.faults.iter().map(|fault| {
+    let faults = report.recording.traffic.faults.iter().map(|fault| {
         json!({
             "id": fault.id,
             "fault": fault.fault.to_string(),
@@ -156,10 +164,14 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
             "election_ms": fault.election.map(millis),
         })
     });
+    let test = report.recording.crash_test.as_ref();
+    let rounds = test.iter().flat_map(|test| &test.rounds).map(|result| json!({ "round": result.round.to_string(), "result": result.status.name(), "reason": result.status.reason(), "took_ms": millis(result.took) }));
     json!({
         "verdict": report.conclusion().name(),
         "clients": report.clients.iter().filter(|client| client.is_active()).collect::<Vec<_>>(),
         "rules": report.rules,
+        "rounds": rounds.collect::<Value>(),
+        "repeat": test.map(|test| &test.repeat),
         "findings": report.findings,
         "faults": faults.collect::<Value>(),
         "not_visible": NOT_VISIBLE,
@@ -201,6 +213,28 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
         Conclusion::Fail => style.red("FAIL"),
         other => style.yellow(&other.word()),
     };
+    let unchecked = report
+        .findings
+        .iter()
+        .any(|finding| finding.kind == FindingKind::NotChecked);
+    let word = if unchecked && report.rules.is_empty() {
+        format!("{word}   processing was not checked: see --expect")
+    } else {
+        word
+    };
     lines.push(page.map_or(word.clone(), |page| format!("{word}   {page}")));
     lines.join("\n")
+}
+
+/// Checks a stored recording again. Fails if it cannot be read or decoded.
+pub fn verify(printer: &Printer, path: &Path) -> CommandResult {
+    let name = path.display();
+    let bytes = std::fs::read(path)
+        .map_err(|source| Failure::system(format!("cannot read {name}"), &source))?;
+    let recording = Recording::decode(&bytes).ok_or_else(|| {
+        Failure::usage(format!(
+            "{name} is damaged, or no recording of this version"
+        ))
+    })?;
+    Ok(outcome(printer, &ApplicationReport::new(recording), None))
 }

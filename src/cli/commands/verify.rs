@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
+use super::verdict;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
@@ -25,13 +26,16 @@ Exit codes:\n  0  no invariant was violated\n  1  an invariant was violated\n  2
 Example:\n  chronik-dev verify report/history.jsonl --json"
 )]
 pub struct Args {
-    /// History file, in JSON lines
+    /// A scenario's history in JSON lines, or the recording.msgpack of an application
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
 }
 
 /// Checks a stored history. Fails if the file is unreadable or invalid; a violation is part of the outcome.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    if args.history.extension() == Some(verdict::RECORDING_EXTENSION.as_ref()) {
+        return verdict::verify(printer, &args.history);
+    }
     let mut history = load(args)?;
     complete_older_header(&mut history.header);
     let judgment = check_history(&history);

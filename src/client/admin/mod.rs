@@ -6,6 +6,7 @@
 
 mod alter;
 mod configs;
+mod groups;
 mod offsets;
 mod view;
 
@@ -158,7 +159,7 @@ impl Admin {
     }
 
     /// Sends any request and returns its response. Does not check the error codes in the response.
-    pub(super) async fn call<R: Api>(&self, request: R) -> Result<R::Answer, ClientError> {
+    pub async fn call<R: Api>(&self, request: R) -> Result<R::Answer, ClientError> {
         self.connection.call(request, self.timeout).await
     }
 

@@ -1,20 +1,25 @@
 //! Injects the faults of `run --faults` in turn, while the application runs.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::rule::Rule;
+use super::topics::TopicReader;
 use crate::model::defaults::{BETWEEN_FAULTS, LONG_OUTAGE};
 use crate::model::{Capability, ClusterSpec};
+use crate::supervisor::traffic::FaultPeriod;
 use crate::supervisor::{
     ClientFault, ClusterHandle, ControlError, DiskFault, Fault, HealScope, LinkFault, NodeAction,
-    Selector, leader_for,
+    ProcessFault, Selector, leader_for,
 };
 
 /// How long a killed leader stays down after the election.
@@ -27,7 +32,8 @@ const FIRST_LIFE: Duration = Duration::from_secs(1);
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// The comments are the help texts of `run --faults`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
 pub enum ApplicationFault {
     /// Kill the leader of a partition that the application uses
     LeaderKill,
@@ -49,9 +55,36 @@ pub enum ApplicationFault {
     AppKill,
 }
 
+impl ApplicationFault {
+    /// Whether a recorded fault is of the kind that this one injects.
+    pub fn causes(self, period: &FaultPeriod) -> bool {
+        let is_long = period
+            .ended
+            .is_some_and(|ended| ended.saturating_sub(period.began) >= LONG_OUTAGE);
+        let own = match period.fault {
+            Fault::Application(_) => return self == Self::AppKill,
+            Fault::Process(_, ProcessFault::Pause) => Self::LeaderPause,
+            Fault::Process(_, ProcessFault::Stop) => Self::RollingRestart,
+            Fault::Process(..) if is_long => Self::LongOutage,
+            Fault::Process(..) => Self::LeaderKill,
+            Fault::Link(_) => Self::NetworkPartition,
+            Fault::Client(_) => Self::LostResponses,
+            Fault::Disk(..) => Self::DiskFull,
+        };
+        self == own || self == Self::Chaos
+    }
+}
+
+impl fmt::Display for ApplicationFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
 pub struct FaultDriver<'a> {
     pub handle: &'a ClusterHandle,
     pub spec: &'a ClusterSpec,
+    pub rules: &'a [Rule],
     /// Cancelled when the command has ended, or was asked to.
     pub ended: &'a CancellationToken,
     /// Asks the caller to kill the command and to start it again.
@@ -84,6 +117,9 @@ impl FaultDriver<'_> {
         );
         mixed.extend((!self.spec.direct).then_some(NetworkPartition));
         let (mut random, mut life, mut records) = (StdRng::seed_from_u64(seed), FIRST_LIFE, 0);
+        // A lost response takes no time, so it comes first and without a pause. Even a short run has it then.
+        let mut faults = faults.to_vec();
+        faults.sort_by_key(|fault| *fault != LostResponses);
         for fault in faults.iter().cycle() {
             let Some(leader) = self.leader_in_use(records).await? else {
                 break;
@@ -102,7 +138,9 @@ impl FaultDriver<'_> {
                 other => self.inject(*other, leader).await?,
             }
             self.handle.heal(HealScope::All).await?;
-            self.hold(BETWEEN_FAULTS).await;
+            if *fault != LostResponses || faults.last() == Some(fault) {
+                self.hold(BETWEEN_FAULTS).await;
+            }
             records = self.handle.activity().await?.records;
         }
         Ok(())
@@ -171,7 +209,10 @@ impl FaultDriver<'_> {
                 self.hold(LONG_OUTAGE).await;
             }
             ApplicationFault::LostResponses => {
-                let fault = Fault::Client(ClientFault::lose_produce_responses(None, 1));
+                let fault = Fault::Client(ClientFault::lose_produce_responses(
+                    self.output_topic().await,
+                    1,
+                ));
                 let id = self.handle.inject(fault, Some(BROKEN)).await?.id;
                 while self.hold(10 * POLL_EVERY).await {
                     let faults = self.handle.nodes().await?.faults;
@@ -185,6 +226,14 @@ impl FaultDriver<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The topic of a rule's output, so that a client that feeds the input absorbs no fault.
+    async fn output_topic(&self) -> Option<String> {
+        let side = self.rules.first()?.outputs.first()?;
+        let view = TopicReader::new(self.spec).view().await.ok()?;
+        side.topic(|name| view.topic(name).is_some())
+            .map(str::to_owned)
     }
 
     /// Half of another engine's limit is enough for its usual failover.

@@ -1,8 +1,8 @@
 //! Each finding has a run that shows it, and a similar one that does not. A record is one letter,
 //! which is also its key.
 
-use super::report::FindingKind::*;
-use super::topics::{PartitionLog, StoredBatch};
+use super::finding::FindingKind::*;
+use super::outcome::{PartitionLog, StoredBatch};
 use super::*;
 use crate::model::NodeId;
 use crate::protocol::records::Record;
@@ -209,13 +209,16 @@ fn a_send_that_fails_just_before_an_application_kill_is_not_reported() {
         .last(|batch| (batch.timestamp_ms, batch.sent) = (1, Duration::from_millis(1)));
     goes_on
         .with(|run| run.traffic.now /= 2)
-        .fault(Fault::ApplicationKill)
+        .fault(Fault::Application(ServiceFault::Kill))
         .finds(&[Unacked]);
-    run().failed("a").fault(Fault::ApplicationKill).finds(&[]);
+    run()
+        .failed("a")
+        .fault(Fault::Application(ServiceFault::Kill))
+        .finds(&[]);
     run()
         .failed("a")
         .after(5)
-        .fault(Fault::ApplicationKill)
+        .fault(Fault::Application(ServiceFault::Kill))
         .finds(&[Unacked]);
 }
 
@@ -325,7 +328,7 @@ fn an_input_committed_without_its_output_record_is_reported() {
     let report = with("in -> out")
         .committed(2)
         .acked("a")
-        .fault(Fault::ApplicationKill)
+        .fault(Fault::Application(ServiceFault::Kill))
         .finds(&[MissingOutput, EarlyCommit]);
     let story = "fetched by <app> at 0.00 s, committed at 1.00 s, app-kill at 3.00 s";
     assert_eq!(

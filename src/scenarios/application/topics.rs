@@ -5,19 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::Instant;
 
+use super::outcome::{PartitionLog, Topics};
 use super::rule::{Rule, Side};
-use crate::client::admin::{self, Admin, ClusterView, OffsetSpec};
+use crate::client::admin::{self, Admin, ClusterView, CoordinatorOf, OffsetSpec};
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
-use crate::client::{Connection, ErrorCode};
+use crate::client::{ErrorCode, bootstrap};
 use crate::model::ClusterSpec;
-use crate::protocol::records::{BatchHeader, Batches, Record, records};
+use crate::protocol::records::Batches;
 use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
-use crate::scenarios::workload::{AbortedBatches, fetched};
-use crate::supervisor::traffic::{Partition, Traffic, digest};
+use crate::scenarios::workload::fetched;
+use crate::supervisor::shell_output;
+use crate::supervisor::traffic::{Partition, Traffic};
 
 /// Topics are quiet when their ends stay the same for this long. Consumers wait as long in a fetch.
 const QUIET: Duration = Duration::from_millis(500);
@@ -28,58 +29,13 @@ const FETCH: FetchOptions = FetchOptions {
     most: FETCH_BYTES,
 };
 
-#[derive(Debug, Default)]
-pub struct Topics {
-    /// The high watermarks of the partitions that clients fetched.
-    pub ends: BTreeMap<Partition, i64>,
-    /// The partitions of each topic that a check needs.
-    pub logs: BTreeMap<Partition, PartitionLog>,
-    /// Set if the topics did not become quiet: rules ignore the inputs from these offsets on.
-    pub input_ends: BTreeMap<Partition, i64>,
-}
-
-#[derive(Debug, Default)]
-pub struct PartitionLog {
-    /// Sorted by offset, without markers and aborted transactions.
-    pub batches: Vec<StoredBatch>,
-    /// False if retention or compaction has removed records.
-    pub is_complete: bool,
-    /// For each side of a rule in this topic: the offset and the key of each committed record.
-    pub keys: BTreeMap<Side, Vec<(i64, Option<Bytes>)>>,
-}
-
-#[derive(Debug)]
-pub struct StoredBatch {
-    pub offset: i64,
-    pub timestamp_ms: i64,
-    pub digests: Vec<u64>,
-}
-
-impl PartitionLog {
-    pub fn new(sides: impl Iterator<Item = Side>) -> Self {
-        Self {
-            batches: Vec::new(),
-            is_complete: true,
-            keys: sides.map(|side| (side, Vec::new())).collect(),
-        }
-    }
-
-    pub fn add_keys(&mut self, topic: &str, records: &[Record]) {
-        for (side, keys) in &mut self.keys {
-            keys.extend(
-                records
-                    .iter()
-                    .map(|record| (record.offset, side.key_of(topic, record))),
-            );
-        }
-    }
-}
-
 pub struct TopicReader {
     /// Node 1 first.
-    brokers: Vec<SocketAddr>,
-    limit: Duration,
-    timeout: Duration,
+    pub brokers: Vec<SocketAddr>,
+    pub limit: Duration,
+    pub timeout: Duration,
+    /// For the commands of rules and feeds.
+    pub variables: Vec<(&'static str, String)>,
 }
 
 fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
@@ -117,7 +73,7 @@ pub fn newest(mut all: ClusterView, other: ClusterView) -> ClusterView {
 
 /// The sides of the rules that mean this topic.
 fn sides_in(rules: &[Rule], view: &ClusterView, topic: &str) -> impl Iterator<Item = Side> {
-    let sides = rules.iter().flat_map(|rule| [&rule.input, &rule.output]);
+    let sides = rules.iter().flat_map(Rule::sides);
     sides
         .filter(move |side| side.topic(|name| view.topic(name).is_some()) == Some(topic))
         .cloned()
@@ -130,8 +86,17 @@ impl TopicReader {
             .0
             .iter()
             .map(|ports| ([127, 0, 0, 1], ports.kafka).into());
+        let addresses: Vec<String> = spec
+            .ports
+            .0
+            .iter()
+            .map(|ports| format!("127.0.0.1:{}", ports.kafka))
+            .collect();
+        let servers = ["BOOTSTRAP_SERVERS", "KAFKA_BOOTSTRAP_SERVERS"]
+            .map(|name| (name, addresses.join(",")));
         Self {
             brokers: brokers.collect(),
+            variables: [&servers[..], &[("CHRONIK_CLUSTER", spec.name.clone())]].concat(),
             limit: spec.engine.progress_within() + spec.settings.election_delay(),
             timeout: spec.engine.request_timeout(ANSWER_TIMEOUT),
         }
@@ -171,48 +136,148 @@ impl TopicReader {
         Ok(false)
     }
 
-    /// Reads the logs and high watermarks that the checks need. Fails if they cannot be read in time.
-    pub async fn read(&self, traffic: &Traffic, rules: &[Rule]) -> Result<Topics, ScenarioError> {
-        let fetched: BTreeSet<_> = traffic
-            .fetches
-            .iter()
-            .map(|fetch| &fetch.partition)
-            .collect();
+    /// Adds what is new to `topics`. It reads the offsets before the outputs, so that the output of a committed
+    /// input is there. Fails if the cluster cannot be read in time, or the command of a rule fails.
+    pub async fn update(
+        &self,
+        topics: &mut Topics,
+        traffic: &Traffic,
+        rules: &[Rule],
+    ) -> Result<(), ScenarioError> {
+        self.list(rules.iter().map(|rule| &rule.input), topics, traffic.now)
+            .await?;
+        until("the topics can be read", self.limit, async || {
+            for group in traffic.groups() {
+                let offsets = self
+                    .coordinator(CoordinatorOf::Group, group)
+                    .await?
+                    .group_offsets(group)
+                    .await?;
+                let offsets = offsets.into_iter().map(|found| {
+                    (
+                        Partition {
+                            topic: found.topic.into(),
+                            index: found.partition,
+                        },
+                        found.offset,
+                    )
+                });
+                topics.committed.insert(group.to_owned(), offsets.collect());
+            }
+            self.read_logs(topics, traffic, rules).await
+        })
+        .await?;
+        self.list(
+            rules.iter().flat_map(|rule| &rule.outputs),
+            topics,
+            traffic.now,
+        )
+        .await
+    }
+
+    async fn list(
+        &self,
+        sides: impl Iterator<Item = &Side>,
+        topics: &mut Topics,
+        now: Duration,
+    ) -> Result<(), ScenarioError> {
+        for side in sides {
+            let Side::Command(command) = side else {
+                continue;
+            };
+            // A database may be locked, or lack its table before the first row.
+            let printed = until("the command of a rule succeeds", self.limit, async || {
+                run_command(command, &self.variables)
+                    .await
+                    .map_err(Unmet::observed)
+            })
+            .await?;
+            let ids: Vec<String> = printed
+                .lines()
+                .map(str::trim)
+                .filter(|id| !id.is_empty())
+                .map(str::to_owned)
+                .collect();
+            let listing = topics.listings.entry(side.clone()).or_default();
+            if listing.ids.len() != ids.len() {
+                listing.changed_at = now;
+            }
+            listing.ids = ids;
+        }
+        Ok(())
+    }
+
+    async fn read_logs(
+        &self,
+        topics: &mut Topics,
+        traffic: &Traffic,
+        rules: &[Rule],
+    ) -> Result<(), Unmet> {
         let unsure = traffic
             .batches
             .iter()
             .filter(|batch| batch.acked().is_none() || batch.acks == 1);
-        let unsure: BTreeSet<_> = unsure.map(|batch| &batch.partition.topic).collect();
-        until("the topics can be read", self.limit, async || {
-            let (view, mut logs) = (self.view().await?, BTreeMap::new());
-            for partition in partitions(&view) {
-                let mut log = PartitionLog::new(sides_in(rules, &view, &partition.topic));
-                if unsure.contains(&partition.topic) || !log.keys.is_empty() {
-                    read_log(
-                        self.leader(&view, &partition)?,
-                        &partition,
-                        &mut log,
-                        self.timeout,
-                    )
+        let committed = topics.committed.values().flat_map(BTreeMap::keys);
+        let needed: BTreeSet<_> = unsure
+            .map(|batch| &batch.partition)
+            .chain(committed)
+            .map(|partition| &partition.topic)
+            .collect();
+        let view = self.view().await?;
+        for partition in partitions(&view) {
+            let new = PartitionLog::new(sides_in(rules, &view, &partition.topic));
+            if needed.contains(&partition.topic) || !new.sides.is_empty() {
+                let log = topics.logs.entry(partition.clone()).or_insert(new);
+                log.is_complete &= !traffic.deleted_topics.contains(&*partition.topic);
+                self.read_log(&self.leader(&view, &partition).await?, &partition, log)
                     .await?;
-                    logs.insert(partition, log);
-                }
             }
-            let ends = self
-                .ends(&view, |partition| fetched.contains(partition))
-                .await?;
-            Ok(Topics {
-                ends,
-                logs,
-                input_ends: BTreeMap::new(),
-            })
-        })
-        .await
+        }
+        Ok(())
+    }
+
+    async fn read_log(
+        &self,
+        leader: &Admin,
+        partition: &Partition,
+        log: &mut PartitionLog,
+    ) -> Result<(), Unmet> {
+        let (topic, index) = (&*partition.topic, partition.index as u32);
+        let start = leader
+            .list_offset(topic, index, OffsetSpec::Earliest)
+            .await?;
+        let end = leader.list_offset(topic, index, OffsetSpec::Latest).await?;
+        if log.end < start {
+            (log.end, log.is_complete) = (start, false);
+        }
+        while log.end < end {
+            let offset = log.end;
+            let request = fetch_request(
+                topic,
+                &[Position {
+                    partition: index,
+                    offset,
+                }],
+                FETCH,
+            )
+            .with_isolation_level(0);
+            let data = fetched(leader.call(request).await?, topic, index)
+                .map_err(|code| Unmet::observed(ErrorCode(code)))?;
+            for batch in Batches::new(data.records.unwrap_or_default()) {
+                batch
+                    .and_then(|batch| log.add_batch(topic, &batch))
+                    .map_err(Unmet::observed)?;
+            }
+            if log.end <= offset {
+                return Err(unmet!("{partition} returns no records at offset {offset}"));
+            }
+        }
+        Ok(())
     }
 
     /// Asks all nodes, and keeps the highest epoch of each partition. A leader that was isolated a moment
     /// ago may not know yet that it was replaced, and lacks the newest records.
-    async fn view(&self) -> Result<ClusterView, Unmet> {
+    pub async fn view(&self) -> Result<ClusterView, Unmet> {
         let asked = self
             .brokers
             .iter()
@@ -221,7 +286,22 @@ impl TopicReader {
         views.reduce(newest).ok_or_else(|| "no node answers".into())
     }
 
-    fn leader(&self, view: &ClusterView, partition: &Partition) -> Result<SocketAddr, Unmet> {
+    /// Connects to the leader of a partition. Fails if it has none, or that does not answer.
+    pub async fn leader(&self, view: &ClusterView, partition: &Partition) -> Result<Admin, Unmet> {
+        Ok(Admin::connect(self.leader_address(view, partition)?, self.timeout).await?)
+    }
+
+    /// Connects to a coordinator. Fails if none is known, or it does not answer.
+    pub async fn coordinator(&self, of: CoordinatorOf, key: &str) -> Result<Admin, Unmet> {
+        let (broker, _) = bootstrap::any(&self.brokers, self.timeout).await?;
+        Ok(Admin::connect(broker.find_coordinator(of, key).await?.addr, self.timeout).await?)
+    }
+
+    fn leader_address(
+        &self,
+        view: &ClusterView,
+        partition: &Partition,
+    ) -> Result<SocketAddr, Unmet> {
         let leader = view.leader(&partition.topic, partition.index as u32);
         let address = leader.and_then(|node| self.brokers.get(node.position()));
         address
@@ -236,79 +316,37 @@ impl TopicReader {
     ) -> Result<BTreeMap<Partition, i64>, Unmet> {
         let mut ends = BTreeMap::new();
         for partition in partitions(view).filter(wanted) {
-            let end = offset(
-                self.leader(view, &partition)?,
-                &partition,
-                OffsetSpec::Latest,
-                self.timeout,
-            )
-            .await?;
+            let leader = self.leader(view, &partition).await?;
+            let end = leader
+                .list_offset(&partition.topic, partition.index as u32, OffsetSpec::Latest)
+                .await?;
             ends.insert(partition, end);
         }
         Ok(ends)
     }
 }
 
-async fn offset(
-    leader: SocketAddr,
-    partition: &Partition,
-    which: OffsetSpec,
-    timeout: Duration,
-) -> Result<i64, Unmet> {
-    let admin = Admin::connect(leader, timeout).await?;
-    admin
-        .list_offset(&partition.topic, partition.index as u32, which)
-        .await
-        .map_err(Unmet::observed)
-}
-
-/// Reads with `read_committed` as far as possible. Behind an open transaction, it goes on with the
-/// records that belong to no transaction.
-async fn read_log(
-    leader: SocketAddr,
-    partition: &Partition,
-    log: &mut PartitionLog,
-    timeout: Duration,
-) -> Result<(), Unmet> {
-    let mut next = offset(leader, partition, OffsetSpec::Earliest, timeout).await?;
-    let end = offset(leader, partition, OffsetSpec::Latest, timeout).await?;
-    let connection = Connection::open(leader, timeout).await?;
-    let (mut is_stable, mut offsets) = (true, 0);
-    while next < end {
-        let position = Position {
-            partition: partition.index as u32,
-            offset: next,
-        };
-        let request = fetch_request(&partition.topic, &[position], FETCH)
-            .with_isolation_level(is_stable.into());
-        let answer = connection.call(request, timeout).await?;
-        let data = fetched(answer, &partition.topic, partition.index as u32)
-            .map_err(ErrorCode)
-            .map_err(Unmet::observed)?;
-        let mut aborted = AbortedBatches::new(data.aborted_transactions);
-        for batch in Batches::new(data.records.unwrap_or_default()) {
-            let batch = batch.map_err(Unmet::observed)?;
-            let header = BatchHeader::parse(&batch).map_err(Unmet::observed)?;
-            next = next.max(header.last_offset() + 1);
-            offsets += i64::from(header.count);
-            if aborted.has(&batch)
-                || header.is_control()
-                || (header.is_transactional() && !is_stable)
-            {
-                continue;
-            }
-            let records = records(&batch).map_err(Unmet::observed)?;
-            log.add_keys(&partition.topic, &records);
-            log.batches.push(StoredBatch {
-                offset: header.base_offset,
-                timestamp_ms: header.base_timestamp,
-                digests: records.iter().map(digest).collect(),
-            });
-        }
-        if next == position.offset && !std::mem::take(&mut is_stable) {
-            return Err(unmet!("{partition} returns no records at offset {next}"));
-        }
+/// Returns what a shell command prints. Fails if it exits with an error or takes more than a minute.
+pub async fn run_command(
+    command: &str,
+    variables: &[(&str, String)],
+) -> Result<String, ScenarioError> {
+    let failed = |why: String| ScenarioError::Command {
+        command: command.to_owned(),
+        why,
+    };
+    let output =
+        tokio::time::timeout(Duration::from_mins(1), shell_output(command, variables)).await;
+    let output = output
+        .map_err(|_elapsed| failed("it did not end within a minute".into()))?
+        .map_err(|error| failed(error.to_string()))?;
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        return Err(failed(format!(
+            "{}: {}",
+            output.status,
+            errors.lines().last().unwrap_or_default()
+        )));
     }
-    log.is_complete = offsets == next;
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -95,7 +95,7 @@ impl Nemesis {
                 self.begin(FaultKind::Slow, &[], self.edges(slow))
             }
             Fault::Link(cut) => self.begin(FaultKind::Cut, &[], self.edges(cut)),
-            Fault::Client(_) | Fault::ApplicationKill => {
+            Fault::Client(_) | Fault::Application(_) => {
                 self.begin(FaultKind::Client, &[], Vec::new())
             }
         };

@@ -20,7 +20,7 @@ mod timeline_data;
 pub use directory::{NodeFiles, create_history, keep, write};
 pub use html::{application_html, html};
 pub use json::{data, full};
-pub use junit::junit;
+pub use junit::{application_junit, junit};
 pub use model::{Report, RunReport, ScenarioReport, SkippedScenario};
 pub use summary::{Line, Span, SpanStyle, summary};
 #[cfg(test)]

@@ -73,7 +73,7 @@ impl Supervisor {
                 Some(why) => unavailable("net").fact(why),
                 None => self.refused(&FaultError::NoRelays),
             }),
-            Fault::Client(_) | Fault::ApplicationKill if self.client_links().is_none() => {
+            Fault::Client(_) | Fault::Application(_) if self.client_links().is_none() => {
                 Err(no_client_links(&self.spec.name))
             }
             Fault::Link(_) | Fault::Client(_) if active >= MAX_FAULTS => {

@@ -18,7 +18,7 @@ pub use event::{ClusterEvent, StartPhase};
 pub use exit::{LastErrors, ProcessExit};
 pub use fault::{
     ClientEffect, ClientFault, DiskFault, Fault, FaultApi, FaultError, FaultId, FileClass,
-    HealScope, InjectedFault, LinkEffect, LinkFault, ProcessFault, RequestFilter,
+    HealScope, InjectedFault, LinkEffect, LinkFault, ProcessFault, RequestFilter, ServiceFault,
 };
 pub use launch_request::{AwaitedNodes, DataLocation, LaunchRequest, LinkMode};
 pub use log_tail::{escape, is_error, last_line};

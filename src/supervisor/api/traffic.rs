@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::fault::{Fault, FaultId};
+use super::fault::{Fault, FaultApi, FaultId};
 use crate::protocol::records::Record;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -27,6 +27,9 @@ pub struct Traffic {
     pub commits: Vec<CommittedOffset>,
     pub incidents: Vec<Incident>,
     pub faults: Vec<FaultPeriod>,
+    /// When clients closed their connections, by the number of the connection.
+    pub closed: BTreeMap<u64, Duration>,
+    pub deleted_topics: BTreeSet<String>,
     /// Connections with TLS, or with requests that could not be decoded.
     pub unread_connections: u64,
     /// When the recording reached its size limit and stopped.
@@ -39,11 +42,8 @@ pub struct Client {
     pub id: String,
     pub software: Option<String>,
     pub groups: BTreeSet<String>,
-    /// When the client left each group that it has not joined again.
-    pub left: BTreeMap<String, Duration>,
-    /// Static members, Kafka Streams and consumers with assigned partitions send no LeaveGroup.
-    pub leaves_silently: bool,
-    pub last_fetch: Option<Duration>,
+    /// The time of its last fetch or accepted heartbeat.
+    pub last_active: Option<Duration>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -85,6 +85,7 @@ pub enum BatchResult {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct FetchedRange {
     pub client: usize,
+    pub connection: u64,
     pub partition: Partition,
     pub offsets: Range<i64>,
     /// Without the markers of transactions.
@@ -139,6 +140,19 @@ pub struct Activity {
     pub partition: Option<Partition>,
     /// The client faults that have hit as many requests as their counts allow.
     pub used_faults: Vec<FaultId>,
+    /// The client fault that has most recently hit a request.
+    pub last_hit: Option<FaultId>,
+    /// The fetched ones of `records`.
+    pub fetched: u64,
+    /// Connections so far. They are numbered from 1.
+    pub connections: u64,
+    pub open_connections: u64,
+    /// The highest number of a connection that has fetched.
+    pub newest_reader: u64,
+    /// The APIs that have had a successful response.
+    pub steps: BTreeSet<FaultApi>,
+    /// How often clients have registered with each transactional id and group instance id.
+    pub fencing_ids: BTreeMap<String, u64>,
 }
 
 /// A hash of key and value. A client may change timestamp and headers when it sends a record again.
@@ -146,6 +160,20 @@ pub fn digest(record: &Record) -> u64 {
     let mut hasher = DefaultHasher::new();
     (&record.key, &record.value).hash(&mut hasher);
     hasher.finish()
+}
+
+impl Traffic {
+    /// The groups that clients have joined or committed to.
+    pub fn groups(&self) -> BTreeSet<&str> {
+        let joined = self.clients.iter().flat_map(|client| &client.groups);
+        let committed = self.commits.iter().map(|commit| &*commit.group);
+        joined.map(String::as_str).chain(committed).collect()
+    }
+
+    /// The time of the recording at which a record with this timestamp was created.
+    pub fn time_of(&self, timestamp_ms: i64) -> Duration {
+        Duration::from_millis(timestamp_ms.saturating_sub(self.started_ms).max(0) as u64)
+    }
 }
 
 impl SentBatch {

@@ -198,7 +198,7 @@ impl Injection<'_> {
                     .map_err(|_| ControlContext::closed())?
                     .map_err(|error| ControlError::of_disk(node, &error))
             }
-            Fault::Client(_) | Fault::ApplicationKill => Ok(None),
+            Fault::Client(_) | Fault::Application(_) => Ok(None),
         }
     }
 

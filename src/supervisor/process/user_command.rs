@@ -13,8 +13,10 @@ use tokio::process::{Child, Command};
 use super::spawn::ExitWatcher;
 
 /// Where a user's command writes its stdout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum StdoutTarget {
+    /// To a file, together with its stderr.
+    File(std::fs::File),
     Stdout,
     /// To our stderr, because our stdout is used for JSON output.
     Stderr,
@@ -34,6 +36,8 @@ pub enum ProcessGroup {
 #[derive(Debug)]
 pub struct UserCommand {
     child: Child,
+    /// The id of a new process group, until it is killed.
+    own_group: Option<u32>,
     pub group: ProcessGroup,
     watcher: Option<ExitWatcher>,
 }
@@ -66,9 +70,11 @@ impl UserCommand {
                 command.stdin(Stdio::null());
             }
         }
-        if stdout == StdoutTarget::Stderr {
-            command.stdout(io::stderr());
-        }
+        match stdout {
+            StdoutTarget::Stdout => &mut command,
+            StdoutTarget::Stderr => command.stdout(io::stderr()),
+            StdoutTarget::File(file) => command.stdout(file.try_clone()?).stderr(file),
+        };
         let cluster = environment
             .iter()
             .find(|(key, _)| *key == "CHRONIK_CLUSTER");
@@ -79,6 +85,7 @@ impl UserCommand {
         let watcher = signaling_all(&child, Signal::SIGKILL)?;
         startup_watcher.cancel().await;
         Ok(Self {
+            own_group: child.id().filter(|_| group == ProcessGroup::New),
             child,
             group,
             watcher,
@@ -93,12 +100,25 @@ impl UserCommand {
         }
     }
 
+    /// Like [`Self::wait`], but returns `None` at once if the command still runs.
+    pub async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
+        match self.child.try_wait()? {
+            Some(_) => self.wait().await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// A watcher that kills the processes of all commands for this cluster, also those that have left their parents.
+    /// Fails if its shell cannot start.
+    pub fn reaper(cluster: &str) -> io::Result<ExitWatcher> {
+        killing_clients_of(cluster)
+    }
+
     /// Waits until the command has exited, and kills what is left of its own process group. It can be called
     /// again after a cancellation. Fails only if the wait itself fails, whatever the exit code.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
-        let own_group = self.child.id().filter(|_| self.group == ProcessGroup::New);
         let exit = self.child.wait().await;
-        if let Some(leader) = own_group {
+        if let Some(leader) = self.own_group.take() {
             // This fails if the group is empty. Otherwise its id has not been reused.
             let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGKILL);
         }
@@ -122,14 +142,35 @@ fn killing_clients_of(cluster: &str) -> io::Result<ExitWatcher> {
 /// was reaped.
 fn signaling_all(child: &Child, signal: Signal) -> io::Result<Option<ExitWatcher>> {
     let name = signal.as_str().trim_start_matches("SIG");
+    let then = if signal == Signal::SIGSTOP {
+        ""
+    } else {
+        "CONT"
+    };
     let script = format!(
         r#"tree() {{ echo "$1"; for child in $(pgrep -P "$1"); do tree "$child"; done; }}
         members=$(kill -s 0 -- "-$1" && echo "$1" && pgrep -g "$1")
         others=$(tree "$1" | grep -vxF "$members")
-        for signal in {name} CONT; do kill -s $signal -- "-$1" $others; done"#
+        for signal in {name} {then}; do kill -s $signal -- "-$1" $others; done"#
     );
     child
         .id()
         .map(|pid| ExitWatcher::spawn(&script, &pid.to_string()))
         .transpose()
+}
+
+/// Runs a shell command without input. Fails if the shell cannot start.
+pub async fn shell_output(
+    script: &str,
+    environment: &[(&str, String)],
+) -> io::Result<std::process::Output> {
+    let mut command = Command::new("/bin/sh");
+    command
+        .args(["-c", script])
+        .envs(environment.iter().cloned());
+    command
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output()
+        .await
 }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 
 use crate::cli::output::printer::Printer;
+use crate::cli::output::render::progress::live_line;
 use crate::scenarios::workload::ProgressSnapshot;
 
 /// Interval at which the live line is redrawn and the scenario's current step is read.
@@ -100,11 +101,4 @@ impl Drop for ProgressLine {
             live.finish_and_clear();
         }
     }
-}
-
-fn live_line() -> ProgressBar {
-    let style = ProgressStyle::with_template("{spinner} {msg}").expect("the template is valid");
-    let bar = ProgressBar::new_spinner().with_style(style);
-    bar.set_draw_target(ProgressDrawTarget::stderr());
-    bar
 }

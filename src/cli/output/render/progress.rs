@@ -269,6 +269,13 @@ fn bar(node: NodeId) -> ProgressBar {
         .with_prefix(node.to_string())
 }
 
+pub fn live_line() -> ProgressBar {
+    let style = ProgressStyle::with_template("{spinner} {msg}").expect("the template is valid");
+    let bar = ProgressBar::new_spinner().with_style(style);
+    bar.set_draw_target(ProgressDrawTarget::stderr());
+    bar
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,9 +8,10 @@ use maud::{Markup, html};
 use super::timeline::{Axis, LEFT, RIGHT, fitting, n};
 use super::{badge, document};
 use crate::client::ErrorCode;
-use crate::scenarios::application::report::{
-    ApplicationReport, NOT_VISIBLE, Section, Severity, grouped, moment,
-};
+use crate::scenarios::application::Recording;
+use crate::scenarios::application::finding::Severity;
+use crate::scenarios::application::report::format::{grouped, moment};
+use crate::scenarios::application::report::{ApplicationReport, NOT_VISIBLE, Section};
 use crate::scenarios::history::Micros;
 use crate::supervisor::traffic::{FaultPeriod, IncidentKind, Traffic};
 
@@ -31,17 +32,20 @@ pub fn application_html(report: &ApplicationReport) -> String {
         header.top {
             p.product { "chronik-dev" }
             h1 { "Your application " (badge(report.conclusion())) }
-            @if let Some(first) = report.findings.first() { p { (first.message) } }
+            @if let Some(headline) = report.headline() { p { (headline) } }
         }
         main {
             section.scenario {
                 h2 { "Findings" }
-                @for it in report.sections() { (section(&it)) }
+                @for part in report.sections() { (section(&part)) }
             }
             section.scenario { h2 { "Timeline" } (timeline(report)) }
+            @if let Some(test) = report.recording.crash_test.as_ref().filter(|test| !test.output.is_empty()) {
+                section.scenario { h2 { "Output of the service" } div.scroll { pre { (test.output.join("\n")) } } }
+            }
             section.scenario {
                 h2 { "What cannot be seen from outside" }
-                ul { @for it in NOT_VISIBLE { li { (it) } } }
+                ul { @for limit in NOT_VISIBLE { li { (limit) } } }
             }
         }
     };
@@ -62,7 +66,7 @@ fn section(section: &Section<'_>) -> Markup {
 }
 
 fn timeline(report: &ApplicationReport) -> Markup {
-    let traffic = &report.traffic;
+    let traffic = &report.recording.traffic;
     let axis = Axis {
         from: Micros(0),
         to: Micros::of(traffic.now),
@@ -75,27 +79,17 @@ fn timeline(report: &ApplicationReport) -> Markup {
         .collect();
     clients.sort_by_key(|(_, client)| std::cmp::Reverse(client.produced + client.consumed));
     let mut parts = vec![heading("Cluster"), faults(traffic, axis)];
-    for (client, summary) in clients.into_iter().take(CLIENTS) {
-        parts.push(heading(&summary.client_id));
-        let acked = traffic
-            .batches
-            .iter()
-            .filter(|batch| batch.client == client && batch.acked().is_some());
-        parts.extend(chart(
-            ("acknowledged", "c0"),
-            axis,
-            acked.map(|batch| (batch.ended, batch.records.into())),
-        ));
-        let fetched = traffic
-            .fetches
-            .iter()
-            .filter(|fetch| fetch.client == client);
-        parts.extend(chart(
-            ("fetched", "c1"),
-            axis,
-            fetched.map(|fetch| (fetch.at, fetch.records)),
-        ));
-        parts.extend(incidents(traffic, client, axis));
+    let lost = report.findings.iter().flat_map(|finding| &finding.marks);
+    parts.extend(chart(("lost", "missed"), axis, lost.map(|at| (*at, 1))));
+    parts.extend(lag(&report.recording, axis));
+    if report.recording.crash_test.is_some() {
+        parts.extend(client_parts("Service", traffic, axis, &|_| true));
+    } else {
+        for (number, summary) in clients.into_iter().take(CLIENTS) {
+            parts.extend(client_parts(&summary.client_id, traffic, axis, &|client| {
+                client == number
+            }));
+        }
     }
     let bottom: f64 = parts.iter().map(|(height, _)| height).sum();
     let tops = parts.iter().scan(0.0, |top, (height, _)| {
@@ -122,6 +116,86 @@ fn timeline(report: &ApplicationReport) -> Markup {
             ul { @for fault in &traffic.faults { li { time { (moment(fault.began)) } (described(fault)) } } }
         }
     }
+}
+
+fn client_parts(
+    name: &str,
+    traffic: &Traffic,
+    axis: Axis,
+    is_own: &dyn Fn(usize) -> bool,
+) -> Vec<TimelinePart> {
+    let acked = traffic
+        .batches
+        .iter()
+        .filter(|batch| is_own(batch.client) && batch.acked().is_some());
+    let fetched = traffic.fetches.iter().filter(|fetch| is_own(fetch.client));
+    let commits = traffic
+        .commits
+        .iter()
+        .filter(|commit| is_own(commit.client));
+    let parts = [
+        Some(heading(name)),
+        chart(
+            ("fetched", "c1"),
+            axis,
+            fetched.map(|fetch| (fetch.at, fetch.records)),
+        ),
+        chart(
+            ("acknowledged", "c0"),
+            axis,
+            acked.map(|batch| (batch.ended, batch.records.into())),
+        ),
+        chart(
+            ("commits", "c2"),
+            axis,
+            commits.map(|commit| (commit.at, 1)),
+        ),
+    ];
+    parts
+        .into_iter()
+        .flatten()
+        .chain(incidents(traffic, is_own, axis))
+        .collect()
+}
+
+/// The offsets of the rules' inputs that are not committed, at the end of each column. An input counts from its timestamp.
+fn lag(recording: &Recording, axis: Axis) -> Option<TimelinePart> {
+    let (traffic, mut columns) = (&recording.traffic, BTreeMap::new());
+    for (partition, log) in recording
+        .topics
+        .logs
+        .iter()
+        .filter(|(partition, _)| recording.is_input(partition))
+    {
+        let ends: BTreeMap<_, _> = log
+            .committed()
+            .map(|batch| {
+                (
+                    column(axis, traffic.time_of(batch.timestamp_ms)),
+                    batch.end(),
+                )
+            })
+            .collect();
+        let commits = traffic
+            .commits
+            .iter()
+            .filter(|commit| commit.partition == *partition);
+        let commits: BTreeMap<_, _> = commits
+            .map(|commit| (column(axis, commit.at), commit.offset))
+            .collect();
+        for x in (column(axis, Duration::ZERO)..RIGHT as u32).step_by(COLUMN as usize) {
+            let [end, committed] = [&ends, &commits].map(|offsets| {
+                offsets
+                    .range(..=x)
+                    .next_back()
+                    .map_or(0, |(_, offset)| *offset)
+            });
+            if end > committed {
+                *columns.entry(x).or_default() += end.abs_diff(committed);
+            }
+        }
+    }
+    bars(("lag, at most", "c1"), *columns.values().max()?, &columns)
 }
 
 fn described(fault: &FaultPeriod) -> String {
@@ -189,10 +263,9 @@ fn column(axis: Axis, at: Duration) -> u32 {
     ((axis.x(Micros::of(at)) / COLUMN).floor() * COLUMN) as u32
 }
 
-/// Records in each column; `None` if there are none. Heights are square roots, so that the burst
-/// after an outage leaves the usual rate visible.
+/// Records in each column; `None` if there are none.
 fn chart(
-    (name, color): (&str, &str),
+    series: (&str, &str),
     axis: Axis,
     records: impl Iterator<Item = (Duration, u64)>,
 ) -> Option<TimelinePart> {
@@ -200,12 +273,21 @@ fn chart(
     for (at, records) in records.filter(|(_, records)| *records > 0) {
         *columns.entry(column(axis, at)).or_default() += records;
     }
+    bars(series, columns.values().sum(), &columns)
+}
+
+/// Heights are square roots, so that the burst after an outage leaves the usual rate visible.
+fn bars(
+    (name, color): (&str, &str),
+    figure: u64,
+    columns: &BTreeMap<u32, u64>,
+) -> Option<TimelinePart> {
     let (most, base) = (*columns.values().max()? as f64, CHART - 6.0);
     let chart = html! {
         (label(name, base - 14.0))
-        (label(&grouped(columns.values().sum()), base))
+        (label(&grouped(figure), base))
         line.base x1=(LEFT) x2=(RIGHT) y1=(base) y2=(base) {}
-        @for (x, records) in columns {
+        @for (x, &records) in columns {
             @let top = n(base - (base * (records as f64 / most).sqrt()).max(1.5));
             path.acks.(color) d={ "M" (x) " " (base) "V" (top) "h" (COLUMN) "V" (base) "z" } {
                 title { (grouped(records)) }
@@ -216,12 +298,16 @@ fn chart(
 }
 
 /// A row of errors and a row of rebalances, if the client had any.
-fn incidents(traffic: &Traffic, client: usize, axis: Axis) -> impl Iterator<Item = TimelinePart> {
+fn incidents(
+    traffic: &Traffic,
+    is_own: &dyn Fn(usize) -> bool,
+    axis: Axis,
+) -> impl Iterator<Item = TimelinePart> {
     let mut rows = BTreeMap::<_, BTreeMap<_, _>>::new();
     for incident in traffic
         .incidents
         .iter()
-        .filter(|incident| incident.client == client)
+        .filter(|incident| is_own(incident.client))
     {
         let (row, what) = match incident.kind {
             IncidentKind::Error(code) => (("errors", "missed"), ErrorCode(code).name()),

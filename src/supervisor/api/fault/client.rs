@@ -32,6 +32,10 @@ pub enum ClientEffect {
     LoseResponse(RequestFilter),
     /// A request has no effect, and gets this error code.
     Fail(RequestFilter, i16),
+    /// Requests, and those behind them, wait until the fault ends. They are dropped if their client disconnects.
+    HoldRequests(FaultApi),
+    /// The node executes requests, and their successful responses wait until the fault ends.
+    HoldResponses(FaultApi),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +46,9 @@ pub struct RequestFilter {
     pub count: Option<u32>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultApi {
     Produce,
@@ -56,6 +62,10 @@ pub enum FaultApi {
     OffsetCommit,
     #[value(alias = "InitProducerId")]
     InitProducerId,
+    #[value(alias = "TxnOffsetCommit")]
+    TxnOffsetCommit,
+    #[value(alias = "EndTxn")]
+    EndTxn,
 }
 
 impl ClientFault {
@@ -75,6 +85,14 @@ impl ClientFault {
 }
 
 impl FaultApi {
+    /// `None` if no fault can select this API.
+    pub fn of(key: ApiKey) -> Option<Self> {
+        <Self as clap::ValueEnum>::value_variants()
+            .iter()
+            .copied()
+            .find(|api| api.key() == key)
+    }
+
     pub fn key(self) -> ApiKey {
         match self {
             Self::Produce => ApiKey::Produce,
@@ -84,6 +102,8 @@ impl FaultApi {
             Self::JoinGroup => ApiKey::JoinGroup,
             Self::OffsetCommit => ApiKey::OffsetCommit,
             Self::InitProducerId => ApiKey::InitProducerId,
+            Self::TxnOffsetCommit => ApiKey::TxnOffsetCommit,
+            Self::EndTxn => ApiKey::EndTxn,
         }
     }
 
@@ -139,6 +159,8 @@ impl fmt::Display for ClientFault {
             ClientEffect::CutRequests => write!(f, "cut {client}..{nodes}"),
             ClientEffect::CutResponses => write!(f, "cut {nodes}..{client}"),
             ClientEffect::Reset => write!(f, "reset {client}={nodes}"),
+            ClientEffect::HoldRequests(api) => write!(f, "hold {api} requests"),
+            ClientEffect::HoldResponses(api) => write!(f, "hold {api} responses"),
             ClientEffect::LoseResponse(filter) => write!(f, "lose-response {}", filter.api),
             ClientEffect::Fail(filter, code) => {
                 write!(f, "fail {} {}", filter.api, ErrorCode(*code).name())

@@ -24,8 +24,8 @@ pub enum Fault {
     Link(LinkFault),
     Client(ClientFault),
     Disk(NodeId, DiskFault),
-    /// `run` has killed its command. It owns that process, so the supervisor only records the kill.
-    ApplicationKill,
+    /// `run` and `crash-test` own the user's processes, so the supervisor only records these.
+    Application(ServiceFault),
 }
 
 /// The number of a fault, counted from 1 since the supervisor started.
@@ -43,6 +43,19 @@ pub enum ProcessFault {
     /// The engine's signal for a graceful stop, and SIGKILL after its grace period.
     Stop,
     Pause,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServiceFault {
+    Kill,
+    /// SIGTERM.
+    Stop,
+    /// The service has exited by itself.
+    Exit,
+    SecondInstance,
+    Pause,
+    Resume,
 }
 
 /// A full disk needs a running node, and lasts until it is healed. The others change the files of a node
@@ -97,7 +110,7 @@ impl Fault {
                 _,
                 DiskFault::Loss | DiskFault::Damage { .. } | DiskFault::PowerLoss { .. },
             )
-            | Self::ApplicationKill => true,
+            | Self::Application(_) => true,
             Self::Disk(_, DiskFault::Full)
             | Self::Process(..)
             | Self::Link(_)
@@ -166,7 +179,10 @@ impl fmt::Display for Fault {
                 write!(f, "disk-damage {node} ({class})")
             }
             Self::Disk(node, DiskFault::PowerLoss { .. }) => write!(f, "power-loss {node}"),
-            Self::ApplicationKill => f.write_str("app-kill"),
+            Self::Application(fault) => {
+                f.write_str("app-")?;
+                fault.serialize(f)
+            }
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     FetchRequest, FetchResponse, ProduceRequest, RequestKind, ResponseKind, TopicName,
 };
@@ -14,8 +15,11 @@ use crate::supervisor::api::traffic::{
     BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, SentBatch, digest,
 };
 
-/// Errors that are a normal part of joining a group: REBALANCE_IN_PROGRESS and MEMBER_ID_REQUIRED.
-const ROUTINE: [i16; 2] = [27, 79];
+/// Errors that are a normal part of joining a group.
+const ROUTINE: [ResponseError; 2] = [
+    ResponseError::RebalanceInProgress,
+    ResponseError::MemberIdRequired,
+];
 
 /// The offset at which a connection fetches each partition. In a fetch session, a request names only
 /// the offsets that have changed.
@@ -98,6 +102,8 @@ pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
                 .map_or(it.error_code, |coordinator| coordinator.error_code),
         ),
         ResponseKind::JoinGroup(it) => whole(it.error_code),
+        ResponseKind::Heartbeat(it) => whole(it.error_code),
+        ResponseKind::EndTxn(it) => whole(it.error_code),
         ResponseKind::InitProducerId(it) => whole(it.error_code),
         _ => Vec::new(),
     }
@@ -149,6 +155,14 @@ impl ConnectionObserver {
     /// Notes a request. Pass its response to [`ObservedRequest::answered`].
     pub fn request(&self, body: RequestKind) -> ObservedRequest<'_> {
         let sent = self.recorder.lock().now();
+        let fencing_id = match &body {
+            RequestKind::JoinGroup(join) => join.group_instance_id.as_ref(),
+            RequestKind::InitProducerId(init) => init.transactional_id.as_deref(),
+            _ => None,
+        };
+        if let Some(id) = fencing_id.filter(|id| !id.is_empty()) {
+            self.recorder.lock().note_fencing_id(id);
+        }
         self.with_client(|client| match &body {
             RequestKind::ApiVersions(it) if !it.client_software_name.is_empty() => {
                 client.software = Some(format!(
@@ -156,26 +170,14 @@ impl ConnectionObserver {
                     it.client_software_name, it.client_software_version
                 ));
             }
-            RequestKind::Fetch(_) => {
-                client.last_fetch = Some(sent);
-                if client.leaves_silently {
-                    client.left.clear();
-                }
+            RequestKind::Fetch(_) => client.last_active = Some(sent),
+            RequestKind::JoinGroup(join) => {
+                client.groups.insert(join.group_id.to_string());
             }
-            RequestKind::JoinGroup(it) => {
-                client.groups.insert(it.group_id.to_string());
-                client.left.remove(it.group_id.as_str());
-                client.leaves_silently =
-                    it.group_instance_id.is_some() || client.id.contains("-StreamThread-");
+            // A consumer with assigned partitions commits without joining.
+            RequestKind::OffsetCommit(commit) if client.last_active.is_some() => {
+                client.groups.insert(commit.group_id.to_string());
             }
-
-            RequestKind::OffsetCommit(it)
-                if client.last_fetch.is_some() && !client.groups.contains(it.group_id.as_str()) =>
-            {
-                client.groups.insert(it.group_id.to_string());
-                client.leaves_silently = true;
-            }
-            RequestKind::LeaveGroup(it) => drop(client.left.insert(it.group_id.to_string(), sent)),
             _ => {}
         });
         ObservedRequest {
@@ -185,12 +187,11 @@ impl ConnectionObserver {
         }
     }
 
-    /// The client has closed a connection on which it had fetched.
-    pub fn consumer_closed(&self) {
-        let now = self.recorder.lock().now();
-        self.with_client(|client| {
-            let groups = client.groups.iter().filter(|_| client.leaves_silently);
-            client.left.extend(groups.map(|group| (group.clone(), now)));
+    pub fn closed_by_client(&self) {
+        let mut recorder = self.recorder.lock();
+        let now = recorder.now();
+        recorder.record(0, |traffic| {
+            traffic.closed.insert(self.connection, now);
         });
     }
 
@@ -232,17 +233,15 @@ impl ConnectionObserver {
 
     fn note_fetch(&self, partition: Partition, offsets: std::ops::Range<i64>, records: u64) {
         let mut recorder = self.recorder.lock();
-        if records > 0 {
-            recorder.note_records(&partition, records);
-        }
-        let fetch = FetchedRange {
+        let at = recorder.now();
+        recorder.note_fetch(FetchedRange {
             client: self.client,
+            connection: self.connection,
             partition,
             offsets,
             records,
-            at: recorder.now(),
-        };
-        recorder.record(0, |traffic| traffic.fetches.push(fetch));
+            at,
+        });
     }
 }
 
@@ -260,7 +259,9 @@ impl ObservedRequest<'_> {
             .iter()
             .map(|result| result.code)
             .find(|code| *code != 0);
-        if let Some(code) = error.filter(|code| !ROUTINE.contains(code)) {
+        if let Some(code) =
+            error.filter(|code| ROUTINE.iter().all(|routine| routine.code() != *code))
+        {
             self.observer.note_incident(IncidentKind::Error(code));
         }
         match (self.body.take(), response) {
@@ -270,6 +271,22 @@ impl ObservedRequest<'_> {
             }
             (Some(RequestKind::JoinGroup(_)), _) if error.is_none() => {
                 self.observer.note_incident(IncidentKind::Rebalance);
+            }
+            (Some(RequestKind::Heartbeat(_)), _) if error.is_none() => {
+                self.observer.with_client(|client| {
+                    client.last_active = client.last_active.max(Some(self.sent))
+                });
+            }
+            (_, ResponseKind::DeleteTopics(response)) => {
+                let deleted = response
+                    .responses
+                    .iter()
+                    .filter(|topic| topic.error_code == 0);
+                for name in deleted.filter_map(|topic| topic.name.as_ref()) {
+                    self.observer.recorder.lock().record(name.len(), |traffic| {
+                        traffic.deleted_topics.insert(name.to_string());
+                    });
+                }
             }
             (Some(request), _) => self.committed(&request, &results),
             (None, _) => {}
@@ -357,10 +374,7 @@ impl ObservedRequest<'_> {
                     transactional,
                     at: self.sent,
                 };
-                self.observer
-                    .recorder
-                    .lock()
-                    .record(group.len(), |traffic| traffic.commits.push(commit));
+                self.observer.recorder.lock().note_commit(commit);
             }
         }
     }

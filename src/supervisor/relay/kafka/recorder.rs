@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use crate::client::producer::now_ms;
 use crate::model::NodeId;
 use crate::supervisor::api::traffic::{
-    Activity, Client, FaultPeriod, Incident, IncidentKind, Partition, Traffic,
+    Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
+    Partition, Traffic,
 };
 use crate::supervisor::api::{Fault, FaultId};
 
@@ -23,9 +24,13 @@ pub struct SharedRecorder(Arc<Mutex<TrafficRecorder>>);
 pub struct TrafficRecorder {
     started: Instant,
     traffic: Traffic,
-    activity: Activity,
+    pub activity: Activity,
+    /// By client and partition: the end of the records that it has fetched.
+    fetched: HashMap<(usize, Partition), i64>,
+    /// By group and partition: the last committed offset.
+    committed: HashMap<(Arc<str>, Partition), i64>,
     client_numbers: HashMap<String, usize>,
-    connections: u64,
+
     bytes: usize,
 }
 
@@ -39,7 +44,8 @@ impl SharedRecorder {
             },
             activity: Activity::default(),
             client_numbers: HashMap::new(),
-            connections: 0,
+            fetched: HashMap::new(),
+            committed: HashMap::new(),
             bytes: 0,
         })))
     }
@@ -70,7 +76,10 @@ impl TrafficRecorder {
     }
 
     pub fn activity(&self) -> Activity {
-        self.activity.clone()
+        Activity {
+            open_connections: self.traffic.open_connections,
+            ..self.activity.clone()
+        }
     }
 
     /// Adds an event with `extra` bytes of its own, unless the recording is full.
@@ -85,7 +94,7 @@ impl TrafficRecorder {
 
     /// Returns the numbers of the client and of its new connection.
     pub fn connect(&mut self, id: &str) -> (usize, u64) {
-        self.connections += 1;
+        self.activity.connections += 1;
         self.traffic.open_connections += 1;
         let known = self.client_numbers.get(id).copied();
         let number = known.unwrap_or(self.traffic.clients.len());
@@ -99,7 +108,7 @@ impl TrafficRecorder {
                 self.client_numbers.insert(id.to_owned(), number);
             }
         }
-        (number, self.connections)
+        (number, self.activity.connections)
     }
 
     /// Decrements the count of open connections.
@@ -115,6 +124,37 @@ impl TrafficRecorder {
     pub fn note_records(&mut self, partition: &Partition, records: u64) {
         self.activity.records += records;
         self.activity.partition = Some(partition.clone());
+    }
+
+    /// A repeated fetch is no activity, so that a consumer that is stuck gets a time without faults.
+    pub fn note_fetch(&mut self, fetch: FetchedRange) {
+        let key = (fetch.client, fetch.partition.clone());
+        if fetch.records > 0 && self.fetched.get(&key) < Some(&fetch.offsets.end) {
+            self.note_records(&fetch.partition, fetch.records);
+            self.activity.fetched += fetch.records;
+            if self.bytes < MAX_BYTES {
+                self.fetched.insert(key, fetch.offsets.end);
+            }
+        }
+        self.activity.newest_reader = self.activity.newest_reader.max(fetch.connection);
+        self.record(0, |traffic| traffic.fetches.push(fetch));
+    }
+
+    /// Leaves out a commit that repeats the last one, as auto commit does for each idle partition.
+    pub fn note_commit(&mut self, commit: CommittedOffset) {
+        let key = (commit.group.clone(), commit.partition.clone());
+        if self.bytes >= MAX_BYTES
+            || self.committed.insert(key, commit.offset) != Some(commit.offset)
+        {
+            self.record(commit.group.len(), |traffic| traffic.commits.push(commit));
+        }
+    }
+
+    pub fn note_fencing_id(&mut self, id: &str) {
+        self.record(id.len(), |_| {});
+        if self.traffic.full_at.is_none() {
+            *self.activity.fencing_ids.entry(id.to_owned()).or_default() += 1;
+        }
     }
 
     pub fn note_incident(&mut self, client: usize, kind: IncidentKind) {

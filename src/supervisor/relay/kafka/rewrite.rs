@@ -7,9 +7,13 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsResponse, BrokerId, InitProducerIdResponse, JoinGroupResponse,
-    OffsetCommitResponse, ProduceResponse, RequestKind, ResponseKind,
+    ApiKey, ApiVersionsResponse, BrokerId, EndTxnResponse, InitProducerIdResponse,
+    JoinGroupResponse, OffsetCommitResponse, ProduceResponse, RequestKind, ResponseKind,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -18,7 +22,7 @@ use crate::protocol::api::supported_api;
 use crate::supervisor::api::RequestFilter;
 
 /// All other requests and their responses pass without being decoded.
-const DECODED: [ApiKey; 11] = [
+const DECODED: [ApiKey; 13] = [
     ApiKey::ApiVersions,
     ApiKey::Produce,
     ApiKey::Fetch,
@@ -26,7 +30,9 @@ const DECODED: [ApiKey; 11] = [
     ApiKey::DescribeCluster,
     ApiKey::FindCoordinator,
     ApiKey::JoinGroup,
-    ApiKey::LeaveGroup,
+    ApiKey::Heartbeat,
+    ApiKey::EndTxn,
+    ApiKey::DeleteTopics,
     ApiKey::OffsetCommit,
     ApiKey::TxnOffsetCommit,
     ApiKey::InitProducerId,
@@ -113,21 +119,42 @@ pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Optio
             );
             (response.into(), rejected, request.topics.len())
         }
-        RequestKind::JoinGroup(request) => {
-            let response = JoinGroupResponse::default().with_member_id(request.member_id.clone());
-            (response.with_error_code(code).into(), 1, 0)
-        }
-        RequestKind::InitProducerId(_) => {
-            let response = InitProducerIdResponse::default().with_producer_epoch(-1);
-            (response.with_error_code(code).into(), 1, 0)
-        }
-        _ => return None,
+        other => return reject_whole(other, code).map(Rejection::Whole),
     };
     match (rejected, left) {
         (0, _) => None,
         (_, 0) => Some(Rejection::Whole(response)),
         _ => Some(Rejection::Part(response, Box::new(rest))),
     }
+}
+
+/// The error response for a request that no filter selects in part.
+fn reject_whole(request: &RequestKind, code: i16) -> Option<ResponseKind> {
+    Some(match request {
+        RequestKind::JoinGroup(request) => {
+            let response = JoinGroupResponse::default().with_member_id(request.member_id.clone());
+            response.with_error_code(code).into()
+        }
+        RequestKind::InitProducerId(_) => {
+            let response = InitProducerIdResponse::default().with_producer_epoch(-1);
+            response.with_error_code(code).into()
+        }
+        RequestKind::EndTxn(_) => EndTxnResponse::default().with_error_code(code).into(),
+        RequestKind::TxnOffsetCommit(request) => reject_offsets(request, code).into(),
+        _ => return None,
+    })
+}
+
+fn reject_offsets(request: &TxnOffsetCommitRequest, code: i16) -> TxnOffsetCommitResponse {
+    let error = TxnOffsetCommitResponsePartition::default().with_error_code(code);
+    let topics = request.topics.iter().map(|topic| {
+        let indexes = topic.partitions.iter().map(|asked| asked.partition_index);
+        let errors = indexes.map(|index| error.clone().with_partition_index(index));
+        TxnOffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_partitions(errors.collect())
+    });
+    TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }
 
 /// Adds the errors of [`Rejection::Part`] to the node's response.

@@ -3,28 +3,29 @@
 //! One loop forwards requests, another one responses. A queue between them has an entry for each
 //! request that needs a response, so the relay's own responses keep their place in the order.
 
-use std::collections::VecDeque;
+mod frame_reader;
+
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
+use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind, ResponseKind};
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::tcp::WriteHalf;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until, timeout};
-use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
+use tokio::time::timeout;
 
+use self::frame_reader::FrameReader;
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
 use super::recorder::SharedRecorder;
 use super::rewrite::{self, Rejection};
-use crate::model::defaults::{FIRST_FRAME_DEADLINE, MAX_FRAME_BYTES};
+use crate::model::defaults::FIRST_FRAME_DEADLINE;
 use crate::model::{ClientListener, NodeId};
 use crate::protocol::frame::{self, RequestHead};
+use crate::supervisor::FaultApi;
 use crate::supervisor::api::{ClientEffect, ClientFault, Fault, FaultId};
 
 /// The first byte of a TLS handshake. A Kafka frame that began with it would have 369 MB.
@@ -33,10 +34,6 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const LENGTH: usize = 4;
 /// The most requests without a response, and the most delayed frames in each direction.
 const QUEUE: usize = 256;
-/// The most delayed bytes in each direction: five requests of the size that producers allow by default.
-const DELAYED_BYTES: usize = 5 << 20;
-/// After a larger frame the read buffer is freed, so that an idle client does not keep it.
-const KEPT_BUFFER_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone)]
 pub struct ClientRoute {
@@ -140,7 +137,7 @@ impl ClientConnection {
         mut node: WriteHalf<'_>,
         queue: mpsc::Sender<QueuedRequest<'a>>,
     ) -> io::Result<()> {
-        let (mut is_cut, mut has_fetched) = (false, false);
+        let mut is_cut = false;
         while let Some(mut bytes) = requests.next(self).await {
             is_cut |= self.drops(&ClientEffect::CutRequests);
             let (mut pending, mut needs_response) = (None, true);
@@ -148,7 +145,11 @@ impl ClientConnection {
                 pending = Some(refusal);
                 bytes.clear();
             } else if let Some((api, frame::Request { head, mut body, .. })) = self.decode(&bytes) {
-                has_fetched |= api == ApiKey::Fetch;
+                let hold = FaultApi::of(api).map(ClientEffect::HoldRequests);
+                if !requests.stays_open_during(self.wait_for_end(hold)).await {
+                    drop(self.observer.request(body));
+                    break;
+                }
                 let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
                 let rejection = self.use_fault(api, |effect| match effect {
@@ -183,9 +184,7 @@ impl ClientConnection {
             }
             node.write_all(&bytes).await?;
         }
-        if has_fetched {
-            self.observer.consumer_closed();
-        }
+        self.observer.closed_by_client();
         Ok(())
     }
 
@@ -251,14 +250,14 @@ impl ClientConnection {
                 continue;
             }
             if let Some(pending) = pending {
-                bytes = self.respond(pending, bytes, &mut positions)?;
+                bytes = self.respond(pending, bytes, &mut positions).await?;
             }
             client.write_all(&bytes).await?;
         }
     }
 
     /// Turns the node's response into the one that the client gets, and records it.
-    fn respond(
+    async fn respond(
         &self,
         pending: PendingRequest<'_>,
         bytes: Bytes,
@@ -290,6 +289,13 @@ impl ClientConnection {
             return Err(reset());
         }
         observed.answered(&response, positions);
+        let is_success = result_codes(&response)
+            .iter()
+            .any(|result| result.code == 0);
+        let step = FaultApi::of(api).filter(|_| is_success);
+        self.route.recorder.lock().activity.steps.extend(step);
+        self.wait_for_end(step.map(ClientEffect::HoldResponses))
+            .await;
         if changed {
             return frame::encode_response(&head, &response).map_err(io::Error::other);
         }
@@ -347,10 +353,9 @@ impl ClientConnection {
 
     /// The recording has a client fault from the first connection or request that it hits.
     fn note_hit(&self, id: FaultId, fault: &ClientFault) {
-        self.route
-            .recorder
-            .lock()
-            .begin_fault(id, Fault::Client(fault.clone()));
+        let mut recorder = self.route.recorder.lock();
+        recorder.begin_fault(id, Fault::Client(fault.clone()));
+        recorder.activity.last_hit = Some(id);
     }
 
     fn is_hit_by(&self, fault: &ClientFault) -> bool {
@@ -373,6 +378,13 @@ impl ClientConnection {
         hits.inspect(|active| self.note_hit(active.id, &active.fault))
             .count()
             > 0
+    }
+
+    /// Waits until no fault with this effect applies to the connection.
+    async fn wait_for_end(&self, effect: Option<ClientEffect>) {
+        let Some(effect) = effect else { return };
+        let mut faults = self.route.faults.subscribe();
+        while self.has(&effect) && faults.changed().await.is_ok() {}
     }
 
     fn drops(&self, cut: &ClientEffect) -> bool {
@@ -405,74 +417,6 @@ impl ClientConnection {
             {
                 return;
             }
-        }
-    }
-}
-
-/// Reads frames. It goes on reading while a frame is delayed, so that delays do not add up.
-struct FrameReader<'a> {
-    frames: FramedRead<ReadHalf<'a>, LengthDelimitedCodec>,
-    arrived: VecDeque<(Instant, Bytes)>,
-    is_open: bool,
-}
-
-impl<'a> FrameReader<'a> {
-    fn new(socket: ReadHalf<'a>) -> Self {
-        let frames = LengthDelimitedCodec::builder()
-            .max_frame_length(MAX_FRAME_BYTES)
-            .length_adjustment(LENGTH as isize)
-            .num_skip(0)
-            .new_read(socket);
-        Self {
-            frames,
-            arrived: VecDeque::new(),
-            is_open: true,
-        }
-    }
-
-    async fn read(&mut self) {
-        let Some(Ok(frame)) = self.frames.next().await else {
-            self.is_open = false;
-            return;
-        };
-        if frame.len() > KEPT_BUFFER_BYTES && self.frames.read_buffer().is_empty() {
-            *self.frames.read_buffer_mut() = BytesMut::new();
-        }
-        self.arrived.push_back((Instant::now(), frame.freeze()));
-    }
-
-    fn has_room(&self) -> bool {
-        let bytes: usize = self.arrived.iter().map(|(_, frame)| frame.len()).sum();
-        self.arrived.len() < QUEUE && bytes < DELAYED_BYTES
-    }
-
-    /// Reads unless a frame is waiting. Returns when the first one arrived; `None` at the end.
-    async fn first(&mut self) -> Option<Instant> {
-        if self.arrived.is_empty() && self.is_open {
-            self.read().await;
-        }
-        self.arrived.front().map(|(at, _)| *at)
-    }
-
-    /// The next frame, after the connection's delay.
-    async fn next(&mut self, connection: &ClientConnection) -> Option<Bytes> {
-        let arrived = self.first().await?;
-        let mut faults = connection.route.faults.subscribe();
-        while arrived.elapsed() < connection.delay() {
-            let has_room = self.is_open && self.has_room();
-            tokio::select! {
-                () = sleep_until(arrived + connection.delay()) => {}
-                _ = faults.changed() => {}
-                () = self.read(), if has_room => {}
-            }
-        }
-        self.arrived.pop_front().map(|(_, frame)| frame)
-    }
-
-    /// Completes if the other side closes the connection before it sends another frame.
-    async fn closed(&mut self) {
-        if self.first().await.is_some() {
-            std::future::pending::<()>().await;
         }
     }
 }

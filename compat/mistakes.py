@@ -1,0 +1,84 @@
+"""Runs `crash-test` on examples/mistakes: each bug must fail in its round, and each repaired twin must pass.
+
+RUNS=N repeats each case. With CHRONIK_ENGINE=kafka and KAFKA_HOME, they run on Apache Kafka.
+"""
+
+import json
+import os
+import re
+import subprocess
+import tempfile
+from functools import partial
+from typing import NamedTuple
+
+from applications import EXAMPLES, command
+from registries import INSTALLED, once, run
+
+CATALOG = EXAMPLES / "mistakes"
+ONCE = "orders => invoices"
+QUICK = "commit-first|offsets-outside/bug|repeated-write/bug"
+
+
+class Mistake(NamedTuple):
+    name: str
+    round: str
+    finding: str = "missing-output"
+    rule: str = "orders -> invoices"
+    feed: str = "orders"
+
+
+MISTAKES = [
+    Mistake("commit-first", "kill-before-produce"),
+    Mistake("auto-commit", "kill-before-produce"),
+    Mistake("unawaited-send", "kill-before-produce"),
+    Mistake("off-by-one", "kill-before-produce"),
+    Mistake("sqlite", "kill-after-offset-commit", rule=f"orders -> exec:python3 '{CATALOG}/sqlite/ids.py'"),
+    Mistake("no-flush", "sigterm"),
+    Mistake("revoke", "second-instance"),
+    Mistake("ignored-errors", "kill-before-produce|leader-outage"),
+    Mistake("latest", "no-offsets"),
+    Mistake("at-least-once", "kill-(before|after)-produce", "repeated-output", ONCE),
+    Mistake("offsets-outside", "kill-before-offset-commit", "repeated-output", ONCE),
+    Mistake(
+        "repeated-write", "kill-before-offset-commit", "repeated-output", "orders => exec:ls invoices | cut -d. -f1"
+    ),
+    Mistake("dirty-read", "aborted-input", "unexpected-output", ONCE),
+    Mistake("reorder", "retry-produce", "out-of-order", "orders.id -> invoices.id in order"),
+    Mistake("poison", "no-fault", "stuck-group", "orders -> invoices|dead", f"orders={CATALOG}/poison/orders.jsonl"),
+    Mistake("offset-gaps", "aborted-input", "stuck-group"),
+]
+
+
+def service(source, folder):
+    """Returns the command that runs a source file. Java classes are written to `folder`."""
+    if source.suffix != ".java":
+        return command(source)
+    jars, copy = (
+        INSTALLED / "examples-java",
+        ["mvn", "-q", "-B", "-f", EXAMPLES / "java", "dependency:copy-dependencies"],
+    )
+    once(jars, lambda unfinished: run(*copy, f"-DoutputDirectory={unfinished}"))
+    run("javac", "-d", folder, "-cp", f"{jars}/*", source)
+    return ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}:{jars}/*", "Billing"]
+
+
+def crash_test(binary, mistake, side):
+    (source,) = (CATALOG / mistake.name).glob(f"{side}.*")
+    with tempfile.TemporaryDirectory(prefix="compat-") as folder:
+        words = [binary, "crash-test", "--json", "--feed", mistake.feed, "--expect", mistake.rule, "--"]
+        result = subprocess.run(
+            [*words, *service(source, folder)], cwd=folder, capture_output=True, text=True, timeout=1200
+        )
+    data = json.loads(result.stdout)["data"]
+    assert data, result.stdout + result.stderr
+    assert result.returncode == {"fixed": 0, "bug": 1}[side], data["text"]
+    if side == "bug":
+        assert re.fullmatch(mistake.round, data["rounds"][-1]["round"]), data["text"]
+        assert data["findings"][0]["kind"] == mistake.finding, data["text"]
+
+
+def cases(binary):
+    for number in range(1, int(os.environ.get("RUNS", 1)) + 1):
+        for mistake in MISTAKES:
+            for side in "bug", "fixed":
+                yield f"{mistake.name}/{side} run {number}", partial(crash_test, binary, mistake, side)

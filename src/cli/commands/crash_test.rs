@@ -1,0 +1,311 @@
+//! `crash-test -- CMD`: runs a service on an ephemeral cluster, one round for each fault.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::{Read, Seek, SeekFrom};
+use std::num::NonZeroU32;
+use std::path::Path;
+use std::time::Duration;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+
+use super::env;
+use super::run::default_directory;
+use super::verdict::{self, VerdictArgs};
+use crate::cli::context::cluster::{Cluster, user_dirs};
+use crate::cli::context::cluster_options::ClusterOptions;
+use crate::cli::context::launch;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::Style;
+use crate::cli::output::render::progress::live_line;
+use crate::model::{Capability, defaults};
+use crate::ports::PlanPolicy;
+use crate::scenarios::application::crash_test::{
+    CrashTest, CrashTestError, CrashTestPlan, FeedPlan,
+};
+use crate::scenarios::application::finding::FindingKind;
+use crate::scenarios::application::report::ApplicationReport;
+use crate::scenarios::application::round::{Round, RoundResult, RoundStatus};
+use crate::scenarios::application::rule::Rule;
+use crate::scenarios::checker::Conclusion;
+use crate::supervisor::{ClusterName, LaunchRequest, UserCommand, escape, sweep};
+
+const PARTITIONS: u32 = 3;
+const SPINNER_FRAME: Duration = Duration::from_millis(100);
+/// A report has this much of the end of the service's output.
+const OUTPUT_BYTES: u64 = 64 << 10;
+/// An error shows this many lines of it.
+const OUTPUT_LINES: usize = 10;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    mut_arg("expect", |rule| rule.required(true)),
+    after_help = "Example:\n  chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./service",
+    after_long_help = "\
+CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. It is killed and started
+again many times. The first round that fails ends the test, and is explained in report/report.html.
+
+Exit codes:
+  0  all rounds that apply have passed
+  1  a round has failed
+  5  the service did not start or connect
+  7  inconclusive: inputs are pending, or a fault did not hit the service
+
+Examples:
+  chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./service
+  chronik-dev crash-test --feed orders=samples.jsonl --expect 'orders.id => exec:./ids.sh' -- ./sink"
+)]
+pub struct Args {
+    /// Write numbered records to this topic: {"id": N} with the key N, or the lines of FILE as values
+    #[arg(
+        long,
+        value_name = "TOPIC[=FILE]",
+        required_unless_present = "feed_command"
+    )]
+    feed: Vec<String>,
+    /// A shell command that writes $FEED_COUNT records, numbered from $FEED_FIRST
+    #[arg(long, value_name = "COMMAND", conflicts_with = "feed")]
+    feed_command: Option<String>,
+    /// Create this topic too, or with other than 3 partitions. Needed for an output with a dot in its name
+    #[arg(long, value_name = "NAME[:PARTITIONS]", value_parser = topic)]
+    topic: Vec<(String, u32)>,
+    /// Run only these rounds after the first
+    #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_parser(), hide_possible_values = true)]
+    only: Vec<Round>,
+    #[command(flatten)]
+    verdict: VerdictArgs,
+    #[command(flatten)]
+    options: ClusterOptions,
+    /// The service and its arguments
+    #[arg(last = true, required = true, value_name = "CMD")]
+    command: Vec<OsString>,
+}
+
+fn topic(text: &str) -> Result<(String, u32), std::num::ParseIntError> {
+    Ok(match text.split_once(':') {
+        Some((name, partitions)) => (name.to_owned(), partitions.parse::<NonZeroU32>()?.get()),
+        None => (text.to_owned(), PARTITIONS),
+    })
+}
+
+fn round_parser() -> impl TypedValueParser<Value = Round> {
+    let names = PossibleValuesParser::new(Round::all().map(|round| round.to_string()));
+    names.map(|name| {
+        Round::all()
+            .find(|round| round.to_string() == name)
+            .expect("the name is that of a round")
+    })
+}
+
+/// Tests the service. Fails if it or the cluster does not start; a failed round is part of the outcome.
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    // Removes the clusters of killed commands. An error is ignored: old clusters do no harm.
+    drop(sweep(&user_dirs()));
+    let (request, feed) = (args.request(printer)?, args.feed()?);
+    let report = block_on(async {
+        let mut signals = termination_signals()?;
+        let (mut launched, _) = launch::ready(printer, launch::start(&request).await?).await?;
+        let cluster = Cluster {
+            name: request.cluster,
+        };
+        let failed = |source| Failure::system("cannot watch the processes of the service", &source);
+        let reaper = UserCommand::reaper(cluster.name.as_str()).map_err(failed)?;
+        let report = tokio::select! {
+            report = test(printer, args, feed, &cluster) => report,
+            () = signals.next() => Err(Failure::interrupted()),
+            () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
+        };
+        reaper.run().await.map_err(failed)?;
+        launched.stop().await?;
+        report
+    })?;
+    let default = || default_directory().filter(|_| report.conclusion() != Conclusion::Pass);
+    Ok(verdict::outcome(
+        printer,
+        &report,
+        args.verdict.report.as_deref().or_else(default),
+    ))
+}
+
+async fn test(
+    printer: &Printer,
+    args: &Args,
+    feed: FeedPlan,
+    cluster: &Cluster,
+) -> Result<ApplicationReport, Failure> {
+    let (spec, handle) = (cluster.spec()?, cluster.connect().await?);
+    let mut variables = env::variables(&spec);
+    variables.push(environment::with_cluster_of_run(&spec.name));
+    let mut options = args.verdict.options();
+    // The rounds show whether these lose anything.
+    options
+        .allowed
+        .extend([FindingKind::EarlyCommit, FindingKind::Unacked]);
+    let plan = CrashTestPlan {
+        command: args.command.clone(),
+        variables,
+        log: handle.dir().path().join("service.log"),
+        topics: args.topics(&feed, &options.rules),
+        feed,
+        options,
+        only: args.only.clone(),
+    };
+    let played = async {
+        printer.say("starting the service");
+        let mut test = CrashTest::start(&plan, &handle, &spec).await?;
+        while let Some(round) = test.next_round() {
+            let line = printer
+                .draws_progress()
+                .then(|| live_line().with_message(round.to_string()));
+            line.as_ref()
+                .inspect(|line| line.enable_steady_tick(SPINNER_FRAME));
+            let result = test.play(round).await?;
+            drop(line);
+            if !matches!(result.status, RoundStatus::NotApplicable(_)) {
+                printer.say(progress_line(&result, printer.stderr));
+            }
+        }
+        test.finish().await
+    };
+    let (report, output) = (played.await, last_output(&plan.log).unwrap_or_default());
+    let mut report = report.map_err(|error| failure(error, &output))?;
+    if let Some(result) = &mut report.recording.crash_test {
+        result.repeat = repeat(result.worst().map(|worst| worst.round));
+        result.output = output;
+    }
+    Ok(report)
+}
+
+impl Args {
+    fn request(&self, printer: &Printer) -> Result<LaunchRequest, Failure> {
+        let engine = self.options.engine.installed(printer)?.unwrap_or_default();
+        let slow_failover = engine
+            .has(Capability::OwnSettings)
+            .then_some(defaults::LIKE_KAFKA);
+        Ok(LaunchRequest {
+            nodes: Some(self.options.nodes.unwrap_or_else(|| engine.default_nodes())),
+            ports: self.options.ports(PlanPolicy::Random),
+            settings: self.options.settings(&engine, slow_failover)?,
+            timeout: engine.ready_within(),
+            engine: Some(engine),
+            client_links: true,
+            ..LaunchRequest::ephemeral(ClusterName::unique("run"))
+        })
+    }
+
+    fn feed(&self) -> Result<FeedPlan, Failure> {
+        let mut topics = BTreeMap::new();
+        for word in &self.feed {
+            match word.split_once('=') {
+                Some((topic, file)) => topics.insert(topic.to_owned(), samples(file)?),
+                None => topics.insert(word.clone(), Vec::new()),
+            };
+        }
+        Ok(FeedPlan {
+            topics,
+            command: self.feed_command.clone(),
+        })
+    }
+
+    /// In a rule, the name of a topic ends at the first dot unless an option names a longer one.
+    fn topics(&self, feed: &FeedPlan, rules: &[Rule]) -> BTreeMap<String, u32> {
+        let fed = feed.topics.keys().map(|name| (name.clone(), PARTITIONS));
+        let mut topics: BTreeMap<_, _> = fed.chain(self.topic.iter().cloned()).collect();
+        for side in rules.iter().flat_map(Rule::sides) {
+            if let Some(name) = side.topic(|name| topics.contains_key(name) || !name.contains('.'))
+            {
+                topics.entry(name.to_owned()).or_insert(PARTITIONS);
+            }
+        }
+        topics
+    }
+}
+
+fn samples(file: &str) -> Result<Vec<String>, Failure> {
+    let text = std::fs::read_to_string(file)
+        .map_err(|source| Failure::system(format!("cannot read {file}"), &source))?;
+    let lines: Vec<String> = text
+        .lines()
+        .filter(|line| !line.is_empty())
+        .map(str::to_owned)
+        .collect();
+    if lines.is_empty() {
+        return Err(
+            Failure::usage(format!("{file} has no samples")).hint("write one value on each line")
+        );
+    }
+    Ok(lines)
+}
+
+fn progress_line(result: &RoundResult, style: Style) -> String {
+    let word = format!("{:<7}", result.status.name());
+    let word = match result.status.conclusion() {
+        Conclusion::Pass => style.green(&word),
+        Conclusion::Fail => style.red(&word),
+        _ => style.yellow(&word),
+    };
+    format!(
+        "  {word} {:<32} {:>5.1} s",
+        result.round.to_string(),
+        result.took.as_secs_f64()
+    )
+}
+
+fn last_output(log: &Path) -> std::io::Result<Vec<String>> {
+    let (mut file, mut bytes) = (std::fs::File::open(log)?, Vec::new());
+    file.seek(SeekFrom::Start(
+        file.metadata()?.len().saturating_sub(OUTPUT_BYTES),
+    ))?;
+    file.take(OUTPUT_BYTES).read_to_end(&mut bytes)?;
+    Ok(console::strip_ansi_codes(&String::from_utf8_lossy(&bytes))
+        .lines()
+        .map(str::to_owned)
+        .collect())
+}
+
+/// This command, for one round.
+fn repeat(round: Option<Round>) -> String {
+    let mut words: Vec<String> = std::env::args_os()
+        .skip(1)
+        .map(|word| {
+            shlex::try_quote(&word.to_string_lossy())
+                .expect("an argument has no NUL")
+                .into_owned()
+        })
+        .collect();
+    let end = words.iter().position(|word| word == "--").unwrap_or(0);
+    if let Some(round) =
+        round.filter(|_| !words[..end].iter().any(|word| word.starts_with("--only")))
+    {
+        words.insert(end, format!("--only {round}"));
+    }
+    format!("chronik-dev {}", words.join(" "))
+}
+
+fn failure(error: CrashTestError, output: &[String]) -> Failure {
+    let hint = match error {
+        CrashTestError::Control(error) => return error.into(),
+        CrashTestError::Feed(_) | CrashTestError::Check(_) => {
+            return Failure::new(Exit::Inconclusive, "INCONCLUSIVE", error.to_string());
+        }
+        CrashTestError::Spawn(_) => "give the program and its arguments as separate words after --",
+        CrashTestError::Exited(_) => {
+            "the service must keep running; `chronik-dev run --faults` tests a command that ends"
+        }
+        CrashTestError::NotConnected => {
+            "let it connect to $KAFKA_BOOTSTRAP_SERVERS, or use --port-base 9092 for a fixed address"
+        }
+        CrashTestError::NotFetching => {
+            "does it subscribe to the topic of --feed, without TLS or SASL? --topic creates other topics that it needs"
+        }
+    };
+    let last = &output[output.len().saturating_sub(OUTPUT_LINES)..];
+    let failure =
+        Failure::new(Exit::Precondition, "SERVICE_NOT_READY", error.to_string()).hint(hint);
+    last.iter()
+        .map(|line| format!("| {}", escape(line)))
+        .fold(failure, Failure::fact)
+}

@@ -1,0 +1,77 @@
+//! Requests about a consumer group. Each fails unless the broker is the group's coordinator.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use kafka_protocol::messages::{
+    DescribeGroupsRequest, LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest,
+};
+
+use super::offsets::group_id;
+use super::{Admin, topic_name};
+use crate::client::CallError;
+
+#[derive(Debug)]
+pub struct GroupOffset {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+}
+
+impl Admin {
+    /// All committed offsets, without those of open transactions.
+    pub async fn group_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, CallError> {
+        let request = OffsetFetchRequest::default()
+            .with_group_id(group_id(group))
+            .with_topics(None);
+        let response = self.call(request).await?;
+        self.check(response.error_code, None)?;
+        let offsets = response.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|found| GroupOffset {
+                topic: topic.name.to_string(),
+                partition: found.partition_index,
+                offset: found.committed_offset,
+            })
+        });
+        Ok(offsets.filter(|found| found.offset >= 0).collect())
+    }
+
+    /// Removes all members, as their session timeouts would.
+    pub async fn remove_members(&self, group: &str) -> Result<(), CallError> {
+        let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
+        let described = self.only(self.call(request).await?.groups)?;
+        self.check(described.error_code, None)?;
+        for member in described.members {
+            let request = LeaveGroupRequest::default()
+                .with_group_id(group_id(group))
+                .with_member_id(member.member_id);
+            let code = self.call(request).await?.error_code;
+            if code != ResponseError::UnknownMemberId.code() {
+                self.check(code, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes a committed offset (KIP-496). Fails if a member subscribes to its topic.
+    pub async fn delete_offset(&self, group: &str, of: &GroupOffset) -> Result<(), CallError> {
+        let partition = OffsetDeleteRequestPartition::default().with_partition_index(of.partition);
+        let topic = OffsetDeleteRequestTopic::default()
+            .with_name(topic_name(&of.topic))
+            .with_partitions(vec![partition]);
+        let response = self
+            .call(
+                OffsetDeleteRequest::default()
+                    .with_group_id(group_id(group))
+                    .with_topics(vec![topic]),
+            )
+            .await?;
+        self.check(response.error_code, None)?;
+        self.check(
+            self.only(self.only(response.topics)?.partitions)?
+                .error_code,
+            None,
+        )
+    }
+}

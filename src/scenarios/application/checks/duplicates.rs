@@ -1,0 +1,57 @@
+//! A retry must not store a record twice. Work that a restarted application repeats is no retry.
+
+use std::collections::HashMap;
+
+use super::non_empty;
+use super::problem::{BatchPart, ClientProblem, StoredTwice};
+use super::producer::{Producer, StoredRecords};
+use crate::supervisor::traffic::SentBatch;
+
+pub fn check<'a>(
+    producer: &Producer<'a>,
+    stored: &mut StoredRecords<'a>,
+) -> Option<ClientProblem<'a>> {
+    let mut acked = HashMap::new();
+    let batches = producer
+        .batches
+        .iter()
+        .filter(|batch| batch.acks != 0 && !batch.transactional);
+    let twice = batches.filter_map(|batch| {
+        let Some(again) = batch.acked() else {
+            return stored_without_ack(batch, stored)
+                .filter(|_| !(batch.idempotent && producer.was_killed_after(batch)));
+        };
+        // The client had given up the connection when the first ack was on its way.
+        let (connection, first) = acked.insert(
+            (&batch.partition, batch.crc, batch.timestamp_ms),
+            (batch.connection, again),
+        )?;
+        (connection != batch.connection && first < again).then_some(StoredTwice {
+            part: BatchPart::whole(batch),
+            offsets: [first, again],
+        })
+    });
+    non_empty(twice).map(ClientProblem::Duplicates)
+}
+
+fn stored_without_ack<'a>(
+    batch: &'a SentBatch,
+    stored: &mut StoredRecords<'a>,
+) -> Option<StoredTwice<'a>> {
+    let first = stored
+        .unacked
+        .get_mut(&(&batch.partition, batch.unacked()))?
+        .pop()?;
+    let copies = batch
+        .unacked()
+        .iter()
+        .map(|digest| stored.last[&(&batch.partition, *digest)]);
+    let later = non_empty(copies.filter(|offset| *offset > first))?;
+    Some(StoredTwice {
+        part: BatchPart {
+            batch,
+            records: later.len() as u64,
+        },
+        offsets: [first, later[0]],
+    })
+}

@@ -1,0 +1,96 @@
+//! A PASS needs evidence: a complete recording, traffic, ids that can be compared, and a hit by each fault.
+
+use std::time::Duration;
+
+use super::matching::Matching;
+use super::problem::{Doubt, RunProblem};
+use crate::scenarios::application::Recording;
+use crate::supervisor::traffic::{FaultPeriod, Traffic};
+use crate::supervisor::{DiskFault, Fault};
+
+/// The longest time between the record of a kill and the end of the connections that it closes.
+const CLOSE_WINDOW: Duration = Duration::from_secs(1);
+
+pub fn check(
+    Recording {
+        traffic, options, ..
+    }: &Recording,
+) -> Vec<RunProblem> {
+    let unread = traffic.unread_connections;
+    let is_silent =
+        traffic.batches.is_empty() && traffic.fetches.iter().all(|fetch| fetch.records == 0);
+    let problems = [
+        (unread > 0).then_some(RunProblem::UnreadConnections(unread)),
+        traffic.full_at.map(RunProblem::RecordingFull),
+        is_silent.then_some(RunProblem::NoTraffic),
+        options
+            .failed_with
+            .map(|code| RunProblem::CommandFailed { code }),
+    ];
+    let missed = options.faults.iter().copied().filter(|fault| {
+        !traffic
+            .faults
+            .iter()
+            .any(|period| fault.causes(period) && has_met_traffic(period, traffic))
+    });
+    problems
+        .into_iter()
+        .flatten()
+        .chain(missed.map(RunProblem::NoHit))
+        .collect()
+}
+
+/// Whether a fault can have affected the application. A request that a fault holds up may end after it.
+fn has_met_traffic(period: &FaultPeriod, traffic: &Traffic) -> bool {
+    let mut batches = traffic
+        .batches
+        .iter()
+        .filter(|batch| batch.ended >= period.began);
+    match period.fault {
+        // These are recorded only when they hit.
+        Fault::Client(_) => true,
+        Fault::Application(_) => has_closed_connection(period.began, traffic),
+        // A full disk affects only the writes that it rejects.
+        Fault::Disk(_, DiskFault::Full) => batches.any(|batch| batch.acked().is_none()),
+        Fault::Process(..) | Fault::Link(_) | Fault::Disk(..) => {
+            let mut fetches = traffic.fetches.iter();
+            batches.next().is_some()
+                || fetches.any(|fetch| fetch.at >= period.began && fetch.records > 0)
+        }
+    }
+}
+
+/// Whether a connection that has produced or fetched ended around this time. A service may survive the kill of its
+/// command, for example in a container.
+fn has_closed_connection(at: Duration, traffic: &Traffic) -> bool {
+    let producing = traffic.batches.iter().map(|batch| batch.connection);
+    let mut used = producing.chain(traffic.fetches.iter().map(|fetch| fetch.connection));
+    used.any(|connection| {
+        traffic
+            .closed
+            .get(&connection)
+            .is_some_and(|closed| closed.abs_diff(at) <= CLOSE_WINDOW)
+    })
+}
+
+/// Reports why a rule that is not broken proves nothing.
+pub fn check_rule(matching: &Matching<'_>) -> Option<Doubt> {
+    let Matching {
+        rule,
+        inputs,
+        outputs,
+        ..
+    } = matching;
+    if inputs.unreadable > 0 {
+        Some(Doubt::UnreadableInput)
+    } else if inputs.committed.is_empty() {
+        Some(Doubt::NoInput)
+    } else if inputs.lacks_records
+        || (outputs.lacks_records && (rule.exactly_once || rule.in_order))
+    {
+        Some(Doubt::RemovedRecords)
+    } else {
+        (!rule.exactly_once && inputs.committed.values().any(|all| all.len() > 1))
+            .then_some(Doubt::RepeatedIds)
+    }
+}

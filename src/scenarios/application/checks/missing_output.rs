@@ -1,0 +1,142 @@
+//! Gives each input without an output its state.
+//!
+//! | state | meaning | result |
+//! |---|---|---|
+//! | lost | all groups have committed past it, or all readers have skipped it | error |
+//! | stuck | a live consumer has its partition, and does not advance: see [`super::stuck`] | error |
+//! | pending | anything else, such as an output in an open transaction | unknown |
+//!
+//! The input of a command has no offset, so it counts as lost.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::matching::{Matching, Occurrence};
+use super::problem::{Doubt, Repair, RuleProblem};
+use super::{non_empty, stuck};
+use crate::supervisor::traffic::Partition;
+
+pub fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
+    let (mut lost, mut in_transaction, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
+    let mut passed = BTreeMap::new();
+    for input in unmatched(matching) {
+        let is_passed = |partition| {
+            input.offset
+                < *passed
+                    .entry(partition)
+                    .or_insert_with(|| passed_offset(matching, partition))
+        };
+        if matching.outputs.open.contains_key(input.id) {
+            in_transaction.push(input);
+        } else if input.partition.is_none_or(is_passed) {
+            lost.push(input);
+        } else {
+            waiting.push(input);
+        }
+    }
+    if let Some(doubt) = doubt(matching).filter(|_| !lost.is_empty() || !waiting.is_empty()) {
+        return vec![RuleProblem::Undecided(doubt)];
+    }
+    [
+        non_empty(lost).map(|inputs| RuleProblem::Lost {
+            repair: repair(matching, inputs[0]),
+            inputs,
+        }),
+        non_empty(waiting).map(|inputs| match stall(matching, &inputs) {
+            Some(time) => RuleProblem::Stuck { inputs, time },
+            None => RuleProblem::Pending(inputs),
+        }),
+        non_empty(in_transaction).map(RuleProblem::InOpenTransaction),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
+
+/// With `=>`, each input needs an output of its own.
+fn unmatched<'a>(matching: &Matching<'a>) -> impl Iterator<Item = Occurrence<'a>> {
+    let all = matching.inputs.committed.iter().flat_map(|(id, inputs)| {
+        let outputs = matching.outputs.committed.get(id).map_or(0, Vec::len);
+        let matched = if matching.rule.exactly_once || outputs == 0 {
+            outputs
+        } else {
+            inputs.len()
+        };
+        inputs.iter().skip(matched).copied()
+    });
+    all.filter(|input| {
+        let end = input
+            .partition
+            .and_then(|partition| matching.topics.input_ends.get(partition));
+        end.is_none_or(|end| input.offset < *end)
+    })
+}
+
+/// Why an output that was not found may exist all the same.
+fn doubt(matching: &Matching<'_>) -> Option<Doubt> {
+    if matching.outputs.lacks_records {
+        return Some(Doubt::RemovedRecords);
+    }
+    (matching.outputs.unreadable > 0).then_some(Doubt::UnreadableOutput)
+}
+
+/// The offset below which no consumer will process a record. Any group may be the one that writes the output, so
+/// the slowest one counts. Without commits, it is the lowest offset that was ever fetched.
+fn passed_offset(matching: &Matching<'_>, partition: &Partition) -> i64 {
+    let groups = matching.topics.committed.values();
+    let committed = groups
+        .filter_map(|offsets| offsets.get(partition).copied())
+        .min();
+    let fetches = matching
+        .times
+        .traffic
+        .fetches
+        .iter()
+        .filter(|fetch| fetch.partition == *partition);
+    committed
+        .or_else(|| fetches.map(|fetch| fetch.offsets.start).min())
+        .unwrap_or(0)
+}
+
+/// `None` if the traffic does not show a cause.
+fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
+    if matching.pairs().next().is_none() {
+        return Some(Repair::CorrectTheRule);
+    }
+    input.partition?;
+    let Some(fetch) = matching.times.fetches(input).last() else {
+        return Some(Repair::StartOffset);
+    };
+    let mut faults = matching.times.traffic.faults.iter();
+    faults
+        .any(|period| period.ended.is_none_or(|ended| ended >= fetch.at))
+        .then_some(Repair::CommitLast)
+}
+
+fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration> {
+    let mut firsts = BTreeMap::new();
+    for input in waiting {
+        firsts.entry(input.partition?).or_insert(*input);
+    }
+    let (traffic, last_output) = (matching.times.traffic, last_output(matching));
+    firsts.into_iter().find_map(|(partition, input)| {
+        let since = stuck::readable_since(traffic, matching.topics, partition, input.offset)?;
+        stuck::stall(traffic, partition, since.max(last_output))
+    })
+}
+
+/// When the last new id reached an output. A service that repeats its work does not advance.
+fn last_output(matching: &Matching<'_>) -> Duration {
+    let firsts = matching
+        .outputs
+        .committed
+        .values()
+        .chain(matching.outputs.open.values());
+    let acked = firsts.filter_map(|all| Some(matching.times.ack(all[0])?.ended));
+    let listed = matching
+        .rule
+        .outputs
+        .iter()
+        .filter_map(|side| Some(matching.topics.listings.get(side)?.changed_at));
+    acked.chain(listed).max().unwrap_or_default()
+}

@@ -1,0 +1,46 @@
+//! With `in order`, the records of one key in one partition must reach the output in their order.
+//!
+//! Only the first output of each record counts, because a service repeats its work after a crash. Outputs in
+//! different partitions have no order, so those of one key must be in the same partition of their topic.
+
+use std::collections::HashMap;
+
+use super::matching::Matching;
+use super::problem::{Doubt, Repair, RuleProblem};
+
+pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
+    if !matching.rule.in_order || matching.outputs.lacks_records {
+        return None;
+    }
+    let (mut last, mut compared, mut wrong) = (HashMap::new(), 0, Vec::new());
+    for (inputs, outputs) in matching
+        .pairs()
+        .filter(|(inputs, _)| inputs[0].key.is_some())
+    {
+        let (input, output) = (inputs[0], outputs[0]);
+        let topic = output.partition.map(|partition| &partition.topic);
+        let Some(earlier) = last.insert((input.partition, input.key, topic), output) else {
+            continue;
+        };
+        compared += 1;
+        if earlier.partition != output.partition || earlier.offset > output.offset {
+            wrong.push([earlier, output]);
+        }
+    }
+    if compared == 0 {
+        return Some(RuleProblem::Undecided(Doubt::NoRepeatedKey));
+    }
+    let [overtaken, _] = wrong.first()?;
+    let mut failed = matching
+        .times
+        .traffic
+        .batches
+        .iter()
+        .filter(|batch| batch.acked().is_none());
+    let has_plain_retry =
+        failed.any(|batch| !batch.idempotent && Some(&batch.partition) == overtaken.partition);
+    Some(RuleProblem::OutOfOrder {
+        outputs: wrong,
+        repair: has_plain_retry.then_some(Repair::Idempotence),
+    })
+}

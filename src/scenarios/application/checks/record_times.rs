@@ -1,0 +1,66 @@
+//! Finds when a record was fetched, committed and acked.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::matching::Occurrence;
+use crate::supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch, Traffic};
+
+pub struct RecordTimes<'a> {
+    pub traffic: &'a Traffic,
+    /// By partition and group: the commits that raised the offset.
+    commits: HashMap<&'a Partition, HashMap<&'a str, Vec<&'a CommittedOffset>>>,
+    /// By the place of the first record.
+    acks: BTreeMap<(&'a Partition, i64), &'a SentBatch>,
+}
+
+impl<'a> RecordTimes<'a> {
+    pub fn new(traffic: &'a Traffic) -> Self {
+        let acks = traffic
+            .batches
+            .iter()
+            .rev()
+            .filter_map(|batch| Some(((&batch.partition, batch.acked()?), batch)));
+        let mut times = Self {
+            traffic,
+            commits: HashMap::new(),
+            acks: acks.collect(),
+        };
+        for commit in &traffic.commits {
+            let groups = times.commits.entry(&commit.partition).or_default();
+            let rising = groups.entry(&commit.group).or_default();
+            if rising.last().is_none_or(|last| last.offset < commit.offset) {
+                rising.push(commit);
+            }
+        }
+        times
+    }
+
+    /// The commit with which the last group passed a record. Any group may be the one that writes
+    /// the output, so this is `None` until all have passed it.
+    pub fn commit(&self, record: Occurrence<'_>) -> Option<&'a CommittedOffset> {
+        let (partition, offset) = (record.partition?, record.offset);
+        let groups = self.commits.get(partition)?.values();
+        let passing = groups.map(|rising| {
+            rising
+                .get(rising.partition_point(|commit| commit.offset <= offset))
+                .copied()
+        });
+        let passing: Vec<_> = passing.collect::<Option<_>>()?;
+        passing
+            .into_iter()
+            .max_by_key(|commit| (commit.transactional, commit.at))
+    }
+
+    /// The fetches that returned a record.
+    pub fn fetches(&self, record: Occurrence<'_>) -> impl Iterator<Item = &'a FetchedRange> {
+        self.traffic.fetches.iter().filter(move |fetch| {
+            Some(&fetch.partition) == record.partition && fetch.offsets.contains(&record.offset)
+        })
+    }
+
+    pub fn ack(&self, record: Occurrence<'a>) -> Option<&'a SentBatch> {
+        let (partition, offset) = (record.partition?, record.offset);
+        let ((of, base), batch) = self.acks.range(..=(partition, offset)).next_back()?;
+        (*of == partition && offset < base + i64::from(batch.records)).then_some(batch)
+    }
+}

@@ -1,0 +1,112 @@
+//! A consumer is stuck if it is alive and has a partition with a readable record, and does not advance for 30 s
+//! without a fault, or for three of its commit intervals if that is longer.
+//!
+//! Fetches are no progress, because clients fetch in the background.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::non_empty;
+use super::problem::{ClientProblem, Stall};
+use crate::model::defaults::STUCK_AFTER;
+use crate::scenarios::application::Recording;
+use crate::scenarios::application::outcome::Topics;
+use crate::supervisor::traffic::{IncidentKind, Partition, Traffic};
+
+/// Checks the partitions that are not the input of a rule. There, commits are the only sign of progress.
+pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> {
+    let Recording {
+        traffic, topics, ..
+    } = recording;
+    let fetches = traffic
+        .fetches
+        .iter()
+        .filter(|fetch| fetch.client == client && fetch.records > 0);
+    let mut partitions: BTreeSet<_> = fetches.map(|fetch| &fetch.partition).collect();
+    partitions.retain(|partition| !recording.is_input(partition));
+    let topic = &partitions.first().copied()?.topic;
+    let stalls = partitions.into_iter().filter_map(|partition| {
+        let groups = traffic.clients[client].groups.iter();
+        let offset = *groups
+            .filter_map(|group| topics.committed.get(group)?.get(partition))
+            .max()?;
+        let time = stall(
+            traffic,
+            partition,
+            readable_since(traffic, topics, partition, offset)?,
+        )?;
+        Some(Stall {
+            partition,
+            offset,
+            time,
+        })
+    });
+    Some(non_empty(stalls).map_or(ClientProblem::NotChecked { topic }, ClientProblem::Stuck))
+}
+
+/// Since when the first committed record from `offset` on was there. `None` if there is none, or if it is behind
+/// an open transaction.
+pub fn readable_since(
+    traffic: &Traffic,
+    topics: &Topics,
+    partition: &Partition,
+    offset: i64,
+) -> Option<Duration> {
+    let log = topics.logs.get(partition)?;
+    let batch = log
+        .committed()
+        .find(|batch| batch.end() > offset)
+        .filter(|batch| batch.offset < log.stable_end())?;
+    // A producer may set any timestamp, so it counts only for a record that no client has fetched.
+    let mut fetches = traffic.fetches.iter();
+    let fetch = fetches.find(|fetch| {
+        fetch.partition == *partition && fetch.offsets.contains(&offset.max(batch.offset))
+    });
+    Some(fetch.map_or(traffic.time_of(batch.timestamp_ms), |fetch| fetch.at))
+}
+
+/// How long the last reader of a partition has stalled after `since`. `None` if that is within the limit.
+pub fn stall(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<Duration> {
+    let reader = traffic
+        .fetches
+        .iter()
+        .rfind(|fetch| fetch.partition == *partition)
+        .filter(|_| traffic.full_at.is_none())?;
+    let closed = traffic
+        .closed
+        .get(&reader.connection)
+        .unwrap_or(&traffic.now);
+    let until = traffic.clients[reader.client].last_active?.min(*closed);
+    let commits: Vec<Duration> = traffic
+        .commits
+        .iter()
+        .filter(|commit| commit.partition == *partition)
+        .map(|commit| commit.at)
+        .collect();
+    let joins = traffic.incidents.iter().filter(|incident| {
+        incident.client == reader.client && incident.kind == IncidentKind::Rebalance
+    });
+    let mut from = joins
+        .map(|join| join.at)
+        .chain(commits.last().copied())
+        .fold(since, Duration::max);
+    let mut longest = Duration::ZERO;
+    for period in &traffic.faults {
+        longest = longest.max(period.began.min(until).saturating_sub(from));
+        from = from.max(period.ended.unwrap_or(until));
+    }
+    let longest = longest.max(until.saturating_sub(from));
+    (longest >= STUCK_AFTER.max(median_interval(&commits).saturating_mul(3))).then_some(longest)
+}
+
+fn median_interval(times: &[Duration]) -> Duration {
+    let mut intervals: Vec<_> = times
+        .windows(2)
+        .map(|pair| pair[1].saturating_sub(pair[0]))
+        .collect();
+    intervals.sort_unstable();
+    intervals
+        .get(intervals.len() / 2)
+        .copied()
+        .unwrap_or_default()
+}

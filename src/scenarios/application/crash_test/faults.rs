@@ -1,0 +1,360 @@
+//! The fault of each round. The relay holds a request or a response until the kill, so no round races for a gap.
+
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use nix::sys::signal::Signal;
+use tokio::time::Instant;
+
+use super::service::GRACE_PERIOD;
+use super::{CrashTest, Load, Result, STEP_TIMEOUT};
+use crate::client::admin::CoordinatorOf;
+use crate::scenarios::application::round::{Round, RoundStatus};
+use crate::scenarios::error::until;
+use crate::supervisor::{
+    ClientEffect, ClientFault, Fault, FaultApi, FaultId, HealScope, ProcessFault, RequestFilter,
+    ServiceFault,
+};
+
+/// The default of `auto.commit.interval.ms`.
+const AUTO_COMMIT: Duration = Duration::from_secs(5);
+/// Long enough for a client to react, or to send its next requests.
+pub const MOMENT: Duration = Duration::from_millis(400);
+/// The default of Apache Kafka's `broker.session.timeout.ms`.
+const KAFKA_OUTAGE: Duration = Duration::from_secs(9);
+
+fn missed(step: FaultApi) -> RoundStatus {
+    RoundStatus::Missed(format!(
+        "the service sent no {step} request within {} s",
+        STEP_TIMEOUT.as_secs()
+    ))
+}
+
+impl CrashTest<'_> {
+    /// Why a round does not apply; `None` if it does.
+    pub(super) fn obstacle(&self, round: Round) -> Option<String> {
+        if let Some(step) = round
+            .step()
+            .filter(|step| !self.activity.steps.contains(step))
+        {
+            return Some(format!("the service has no {step} step"));
+        }
+        let why = match round {
+            Round::AbortedInput if self.plan.feed.topics.is_empty() => {
+                "a command feeds the service"
+            }
+            Round::NoOffsets if !self.has_committed() => "the service commits no offsets",
+            _ => return None,
+        };
+        Some(why.to_owned())
+    }
+
+    /// Returns the status that the round has if the rules hold.
+    pub(super) async fn inject(&mut self, round: Round) -> Result<RoundStatus> {
+        match round {
+            Round::NoFault => self.feed.push_each_sample().map(|()| RoundStatus::Passed),
+            Round::KillAfter(FaultApi::Fetch) => {
+                if !self.feed_until_fetched().await? {
+                    return Ok(missed(FaultApi::Fetch));
+                }
+                self.restart().await
+            }
+            Round::KillBefore(step) => self.kill_at(step, ClientEffect::HoldRequests(step)).await,
+            Round::KillAfter(step) => self.kill_at(step, ClientEffect::HoldResponses(step)).await,
+            Round::LostResponse(step) => {
+                self.aim(step, ClientEffect::LoseResponse(once(step))).await
+            }
+            Round::Retry(FaultApi::Produce) => self.overtake_retry().await,
+            Round::Retry(step) => self.aim(step, retriable_error(step)).await,
+            Round::Sigterm => self.sigterm().await,
+            Round::AbortedInput => self.abort_input().await,
+            Round::SecondInstance | Round::FrozenInstance if self.has_fixed_id().await? => {
+                Ok(RoundStatus::NotApplicable(
+                    "two instances would have the same transactional.id or group.instance.id"
+                        .into(),
+                ))
+            }
+            Round::SecondInstance => self.add_instance().await,
+            Round::FrozenInstance => self.freeze().await,
+            Round::LeaderOutage => self.kill_leader().await,
+            Round::NoOffsets => self.start_without_offsets().await,
+        }
+    }
+
+    /// Prepares the next round: learns the step of the commit, or goes back to one instance.
+    pub(super) async fn clean_up(&mut self, round: Round, began: Instant) -> Result<()> {
+        if round == Round::NoFault && self.activity.newest_reader > 0 {
+            // A consumer without a group may keep its offsets elsewhere.
+            let within = if self.activity.steps.contains(&FaultApi::JoinGroup) {
+                STEP_TIMEOUT
+            } else {
+                AUTO_COMMIT + MOMENT
+            };
+            if self.wait(Load::Idle, within, Self::has_committed).await? {
+                self.commit_delay = began.elapsed();
+            }
+        }
+        if self.service.instances.len() > 1 {
+            self.restart().await?;
+        }
+        Ok(())
+    }
+
+    fn has_committed(&self) -> bool {
+        [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
+            .iter()
+            .any(|step| self.activity.steps.contains(step))
+    }
+
+    pub(super) async fn restart(&mut self) -> Result<RoundStatus> {
+        let is_gone = self.kill().await?;
+        self.handle.heal(HealScope::Network).await?;
+        self.spawn().await?;
+        self.wait_until_started().await?;
+        Ok(if is_gone {
+            RoundStatus::Passed
+        } else {
+            RoundStatus::Undecided("the service stayed connected after its command was killed, as it does in a container".into())
+        })
+    }
+
+    async fn arm(&self, effect: ClientEffect) -> Result<FaultId> {
+        let fault = ClientFault {
+            client: None,
+            nodes: None,
+            effect,
+        };
+        Ok(self.handle.inject(Fault::Client(fault), None).await?.id)
+    }
+
+    /// Injects a fault, and makes the service take the step. It joins its group when it starts.
+    pub(super) async fn aim(
+        &mut self,
+        step: FaultApi,
+        effect: ClientEffect,
+    ) -> Result<RoundStatus> {
+        if step == FaultApi::JoinGroup {
+            self.kill().await?;
+        }
+        let id = self.arm(effect).await?;
+        if step == FaultApi::JoinGroup {
+            self.spawn().await?;
+        }
+        self.feed.push_to_each_partition()?;
+        let is_hit = self
+            .wait(Load::Steady, STEP_TIMEOUT, |test| {
+                test.activity.last_hit == Some(id)
+            })
+            .await?;
+        if step == FaultApi::JoinGroup && self.activity.used_faults.contains(&id) {
+            // A client that has lost the response may join as a new member, and wait for its old one.
+            self.remove_members().await?;
+        }
+        Ok(if is_hit {
+            RoundStatus::Passed
+        } else {
+            missed(step)
+        })
+    }
+
+    async fn kill_at(&mut self, step: FaultApi, hold: ClientEffect) -> Result<RoundStatus> {
+        let holds_outputs = hold == ClientEffect::HoldRequests(FaultApi::Produce);
+        let status = self.aim(step, hold).await?;
+        if status != RoundStatus::Passed {
+            return Ok(status);
+        }
+        if holds_outputs {
+            // A service that does not wait for its outputs commits meanwhile.
+            self.pass_time(Load::Idle, self.commit_delay.max(AUTO_COMMIT) + MOMENT)
+                .await?;
+        }
+        self.restart().await
+    }
+
+    /// Holds the fetches, so that the service gets the aborted records between committed ones.
+    async fn abort_input(&mut self) -> Result<RoundStatus> {
+        self.arm(ClientEffect::HoldRequests(FaultApi::Fetch))
+            .await?;
+        // The first records end the fetches that are under way.
+        self.feed_each_partition().await?;
+        self.feed_each_partition().await?;
+        self.feed.write_aborted(&self.reader).await?;
+        self.feed_each_partition().await?;
+        Ok(RoundStatus::Passed)
+    }
+
+    async fn feed_each_partition(&mut self) -> Result<()> {
+        self.feed.push_to_each_partition()?;
+        self.wait(Load::Idle, STEP_TIMEOUT, |test| test.feed.is_idle())
+            .await
+            .map(drop)
+    }
+
+    /// Lets later requests queue up behind one, and then fails only that one.
+    async fn overtake_retry(&mut self) -> Result<RoundStatus> {
+        let step = FaultApi::Produce;
+        let hold = self.arm(ClientEffect::HoldRequests(step)).await?;
+        self.feed.push_to_each_partition()?;
+        self.wait(Load::Steady, STEP_TIMEOUT, |test| {
+            test.activity.last_hit == Some(hold)
+        })
+        .await?;
+        self.pass_time(Load::Steady, MOMENT).await?;
+        let error = self.arm(retriable_error(step)).await?;
+        self.handle.heal(HealScope::One(hold)).await?;
+        let is_hit = self
+            .wait(Load::Idle, STEP_TIMEOUT, |test| {
+                test.activity.used_faults.contains(&error)
+            })
+            .await?;
+        Ok(if is_hit {
+            RoundStatus::Passed
+        } else {
+            missed(step)
+        })
+    }
+
+    /// Returns true when the service has just fetched new records.
+    pub(super) async fn feed_until_fetched(&mut self) -> Result<bool> {
+        self.pass_time(Load::Steady, MOMENT).await?;
+        let before = self.activity.fetched;
+        self.feed.push_to_each_partition()?;
+        self.wait(Load::Steady, STEP_TIMEOUT, |test| {
+            test.activity.fetched > before
+        })
+        .await
+    }
+
+    /// Stops the service twice: with inputs that it has just fetched, and with outputs that have no ack yet.
+    async fn sigterm(&mut self) -> Result<RoundStatus> {
+        for step in [FaultApi::Fetch, FaultApi::Produce] {
+            if !self.activity.steps.contains(&step) {
+                continue;
+            }
+            let is_busy = match step {
+                FaultApi::Fetch => self.feed_until_fetched().await?,
+                _ => self.aim(step, ClientEffect::HoldRequests(step)).await? == RoundStatus::Passed,
+            };
+            if !is_busy {
+                return Ok(missed(step));
+            }
+            let exits = self.service.exits;
+            let has_exited = |test: &Self| test.service.exits > exits;
+            self.note(ServiceFault::Stop).await?;
+            self.service.signal(Signal::SIGTERM).await?;
+            self.wait(Load::Idle, 5 * MOMENT, has_exited).await?;
+            self.handle.heal(HealScope::Network).await?;
+            if !self.wait(Load::Idle, GRACE_PERIOD, has_exited).await? {
+                self.restart().await?;
+            }
+            self.wait_until_started().await?;
+        }
+        Ok(RoundStatus::Passed)
+    }
+
+    /// Kills the leader of a partition that the service has written to, or else of one that it reads.
+    async fn kill_leader(&mut self) -> Result<RoundStatus> {
+        let (recording, view) = (&self.recording, self.reader.view().await?);
+        let written = recording
+            .traffic
+            .batches
+            .iter()
+            .rev()
+            .map(|batch| &batch.partition)
+            .filter(|partition| recording.is_output(partition));
+        let mut used = written.chain(&self.activity.partition);
+        let Some(leader) =
+            used.find_map(|partition| view.leader(&partition.topic, partition.index as u32))
+        else {
+            return Ok(RoundStatus::Missed(
+                "no partition of the service has a leader".into(),
+            ));
+        };
+        self.handle
+            .inject(Fault::Process(leader, ProcessFault::Kill), None)
+            .await?;
+        self.pass_time(
+            Load::Steady,
+            KAFKA_OUTAGE.max(self.spec.settings.election_delay()) + MOMENT,
+        )
+        .await?;
+        Ok(RoundStatus::Passed)
+    }
+
+    async fn start_without_offsets(&mut self) -> Result<RoundStatus> {
+        self.note(ServiceFault::Stop).await?;
+        self.service.terminate().await?;
+        self.remove_members().await?;
+        self.expire_inputs().await?;
+        self.arm(ClientEffect::HoldRequests(FaultApi::OffsetCommit))
+            .await?;
+        self.spawn().await?;
+        self.wait_until_started().await?;
+        self.kill().await?;
+        self.feed_each_partition().await?;
+        self.handle.heal(HealScope::Network).await?;
+        self.spawn().await?;
+        Ok(if self.wait_until_started().await? {
+            RoundStatus::Passed
+        } else {
+            missed(FaultApi::Fetch)
+        })
+    }
+
+    /// Deletes the processed inputs and their offsets, as retention would. A service that starts at the earliest
+    /// offset then repeats nothing.
+    async fn expire_inputs(&self) -> Result<()> {
+        let inputs: Vec<_> = self
+            .topics
+            .logs
+            .iter()
+            .filter(|(partition, _)| self.recording.is_input(partition))
+            .collect();
+        until(
+            "the inputs and their offsets are deleted",
+            self.reader.limit,
+            async || {
+                let view = self.reader.view().await?;
+                for (partition, log) in &inputs {
+                    self.reader
+                        .leader(&view, partition)
+                        .await?
+                        .delete_records(&partition.topic, partition.index as u32, log.end)
+                        .await?;
+                }
+                for group in self.topics.committed.keys() {
+                    let coordinator = self.reader.coordinator(CoordinatorOf::Group, group).await?;
+                    for offset in coordinator.group_offsets(group).await? {
+                        if inputs
+                            .iter()
+                            .any(|(partition, _)| *partition.topic == offset.topic)
+                        {
+                            coordinator.delete_offset(group, &offset).await?;
+                        }
+                    }
+                }
+                Ok(())
+            },
+        )
+        .await?;
+        Ok(())
+    }
+}
+
+fn once(api: FaultApi) -> RequestFilter {
+    RequestFilter {
+        api,
+        topic: None,
+        count: Some(1),
+    }
+}
+
+/// An error that Apache Kafka returns for this step during a failover, without executing the request.
+fn retriable_error(step: FaultApi) -> ClientEffect {
+    let error = match step {
+        FaultApi::Produce => ResponseError::NotEnoughReplicas,
+        FaultApi::Fetch => ResponseError::NotLeaderOrFollower,
+        _ => ResponseError::CoordinatorLoadInProgress,
+    };
+    ClientEffect::Fail(once(step), error.code())
+}

@@ -1,0 +1,364 @@
+//! Writes numbered records to the inputs of the service, or lets the user's command do so.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use futures::future::{LocalBoxFuture, try_join_all};
+use kafka_protocol::messages::TransactionalId;
+use serde_json::{Value, json};
+
+use super::{CrashTestError, CrashTestPlan, Result};
+use crate::client::admin::{CoordinatorOf, ProducerIdentity};
+use crate::client::producer::{
+    Acks, NewRecord, Producer, ProducerEvent, ProducerSettings, now_ms, produce_request,
+};
+use crate::client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
+use crate::client::{ErrorCode, partitioner};
+use crate::protocol::records::{BatchBuilder, TransactionResult};
+use crate::scenarios::ScenarioError;
+use crate::scenarios::application::topics::{TopicReader, run_command};
+use crate::scenarios::error::{Unmet, unmet, until};
+use crate::supervisor::traffic::Partition;
+
+/// Enough records at once for several batches, and for several records of each key.
+const BURST: u64 = 24;
+const TRANSACTIONAL_ID: &str = "chronik-dev-feed";
+
+#[derive(Debug, Default)]
+pub struct FeedPlan {
+    /// The sample values of each topic. A topic without samples gets `{"id": N}`.
+    pub topics: BTreeMap<String, Vec<String>>,
+    /// Writes `$FEED_COUNT` records with the numbers from `$FEED_FIRST` on.
+    pub command: Option<String>,
+}
+
+pub struct Feed<'a> {
+    topics: Vec<FedTopic<'a>>,
+    command: Option<FeedCommand<'a>>,
+    /// The last number that was given to a record.
+    last: u64,
+}
+
+struct FedTopic<'a> {
+    name: &'a str,
+    samples: &'a [String],
+    /// The paths of the JSON fields that get the record's number.
+    fields: Vec<&'a str>,
+    /// The keys that repeat, one for each partition, if a rule checks the order. Otherwise the key is the number.
+    keys: Vec<String>,
+    producer: Producer,
+}
+
+struct FeedCommand<'a> {
+    text: &'a str,
+    variables: Vec<(&'static str, String)>,
+    /// The last number that the command was asked for.
+    last: u64,
+    running: Option<LocalBoxFuture<'a, std::result::Result<String, ScenarioError>>>,
+}
+
+/// Each method fails if the cluster does not take the records.
+impl<'a> Feed<'a> {
+    pub async fn open(plan: &'a CrashTestPlan, reader: &TopicReader) -> Result<Self> {
+        let mut topics = Vec::new();
+        for (name, samples) in &plan.feed.topics {
+            let settings = ProducerSettings::new(reader.brokers.clone(), name);
+            let producer = Producer::open(settings, reader.limit)
+                .await
+                .map_err(Unmet::observed)?;
+            let rules = plan.options.rules.iter().filter(|rule| {
+                rule.input.topic(|topic| plan.topics.contains_key(topic)) == Some(name)
+            });
+            let fields: Vec<&str> = rules
+                .clone()
+                .filter_map(|rule| rule.input.field(name))
+                .collect();
+            let repeats_keys =
+                rules.clone().any(|rule| rule.in_order) && fields.len() == rules.count();
+            let keys = if repeats_keys {
+                key_for_each(producer.partitions())
+            } else {
+                Vec::new()
+            };
+            topics.push(FedTopic {
+                name,
+                samples,
+                fields,
+                keys,
+                producer,
+            });
+        }
+        let command = plan.feed.command.as_deref().map(|text| FeedCommand {
+            text,
+            variables: reader.variables.clone(),
+            last: 0,
+            running: None,
+        });
+        Ok(Self {
+            topics,
+            command,
+            last: 0,
+        })
+    }
+
+    pub fn has_begun(&self) -> bool {
+        self.last > 0
+    }
+
+    /// Whether all records are acked.
+    pub fn is_idle(&self) -> bool {
+        self.topics.iter().all(|topic| !topic.producer.is_busy())
+            && self
+                .command
+                .as_ref()
+                .is_none_or(|command| command.running.is_none() && command.last == self.last)
+    }
+
+    /// Queues this many records for each topic. All topics get the same numbers, so that a join finds partners.
+    pub fn push(&mut self, count: u64) -> Result<()> {
+        for _ in 0..count {
+            self.last += 1;
+            for topic in &mut self.topics {
+                topic.push(self.last)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn push_each_sample(&mut self) -> Result<()> {
+        self.push(
+            self.topics
+                .iter()
+                .map(|topic| topic.samples.len() as u64)
+                .max()
+                .unwrap_or(0),
+        )
+    }
+
+    pub fn push_to_each_partition(&mut self) -> Result<()> {
+        self.push(
+            self.topics
+                .iter()
+                .map(|topic| topic.count_for_all_partitions(self.last))
+                .fold(BURST, u64::max),
+        )
+    }
+
+    /// Sends what is queued, and returns only on an error. Cancel safe.
+    pub async fn send(&mut self) -> CrashTestError {
+        let sent = match &mut self.command {
+            Some(command) => command.run_up_to(self.last).await,
+            None => try_join_all(self.topics.iter_mut().map(FedTopic::send))
+                .await
+                .map(drop),
+        };
+        match sent {
+            Ok(()) => pending().await,
+            Err(error) => error,
+        }
+    }
+
+    /// Writes a record to each topic in a transaction, and aborts it.
+    pub async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
+        self.last += 1;
+        for topic in &self.topics {
+            until("a transaction is aborted", reader.limit, async || {
+                topic.write_aborted(self.last, reader).await
+            })
+            .await?;
+        }
+        Ok(())
+    }
+}
+
+impl FedTopic<'_> {
+    fn key(&self, number: u64) -> String {
+        in_turn(&self.keys, number).map_or_else(|| number.to_string(), str::to_owned)
+    }
+
+    fn partition(&self, number: u64) -> u32 {
+        partitioner::of_key(self.key(number).as_bytes(), self.producer.partitions())
+    }
+
+    /// How many records after the number `last` reach every partition.
+    fn count_for_all_partitions(&self, last: u64) -> u64 {
+        let (mut reached, mut count) = (BTreeSet::new(), 0);
+        while reached.len() < self.producer.partitions() as usize {
+            count += 1;
+            reached.insert(self.partition(last + count));
+        }
+        count
+    }
+
+    fn value(&self, number: u64) -> String {
+        let generated = json!({ "id": number }).to_string();
+        numbered(
+            in_turn(self.samples, number).unwrap_or(&generated),
+            &self.fields,
+            number,
+        )
+    }
+
+    fn push(&mut self, number: u64) -> Result<()> {
+        let (key, value) = (self.key(number), self.value(number));
+        let record = NewRecord {
+            key: Some(key.as_bytes()),
+            value: Some(value.as_bytes()),
+        };
+        self.producer
+            .push(self.partition(number), record, Instant::now())
+            .map_err(Unmet::observed)?;
+        Ok(())
+    }
+
+    async fn send(&mut self) -> Result<()> {
+        while let Some(event) = self.producer.next().await {
+            if let ProducerEvent::GaveUp(range) = event {
+                return Err(
+                    unmet!("{}/{} does not accept a record", self.name, range.partition).into(),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_aborted(
+        &self,
+        number: u64,
+        reader: &TopicReader,
+    ) -> std::result::Result<(), Unmet> {
+        let check = |code| ErrorCode::check(code).map_err(Unmet::observed);
+        let coordinator = reader
+            .coordinator(CoordinatorOf::TransactionalId, TRANSACTIONAL_ID)
+            .await?;
+        let id = TransactionalId(TRANSACTIONAL_ID.into());
+        let started = coordinator
+            .call(init_request(&id, Duration::from_mins(1)))
+            .await?;
+        check(started.error_code)?;
+        let identity = ProducerIdentity {
+            id: started.producer_id.0,
+            epoch: started.producer_epoch,
+        };
+        let producer = TransactionalProducer {
+            id,
+            protocol: TransactionProtocol::Classic,
+            identity,
+        };
+        // If this fails, the leader rejects the batch.
+        coordinator
+            .call(producer.add_partitions(self.name, self.producer.partitions()))
+            .await?;
+        let mut batch = BatchBuilder::new()
+            .producer(identity.id, identity.epoch, 0)
+            .transactional();
+        batch.push(
+            now_ms(),
+            Some(self.key(number).as_bytes()),
+            Some(self.value(number).as_bytes()),
+            &[],
+        );
+        let index = self.partition(number);
+        let leader = reader
+            .leader(
+                &reader.view().await?,
+                &Partition {
+                    topic: self.name.into(),
+                    index: index as i32,
+                },
+            )
+            .await?;
+        let response = leader
+            .call(producer.produce(produce_request(
+                self.name,
+                [(index, batch.build())],
+                Acks::All,
+                reader.timeout,
+            )))
+            .await?;
+        response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+            .try_for_each(|result| check(result.error_code))?;
+        check(
+            coordinator
+                .call(producer.end(TransactionResult::Abort))
+                .await?
+                .error_code,
+        )
+    }
+}
+
+impl FeedCommand<'_> {
+    async fn run_up_to(&mut self, last: u64) -> Result<()> {
+        if self.running.is_none() && self.last < last {
+            let (text, mut variables) = (self.text, self.variables.clone());
+            variables.extend([
+                ("FEED_FIRST", (self.last + 1).to_string()),
+                ("FEED_COUNT", (last - self.last).to_string()),
+            ]);
+            self.running = Some(async move { run_command(text, &variables).await }.boxed_local());
+            self.last = last;
+        }
+        if let Some(running) = &mut self.running {
+            let result = running.await;
+            self.running = None;
+            result?;
+        }
+        Ok(())
+    }
+}
+
+fn in_turn(all: &[String], number: u64) -> Option<&str> {
+    Some(&all[(number as usize - 1).checked_rem(all.len())?])
+}
+
+fn key_for_each(partitions: u32) -> Vec<String> {
+    let keys = (0..u32::MAX).map(|number| format!("key-{number}"));
+    (0..partitions)
+        .filter_map(|partition| {
+            keys.clone()
+                .find(|key| partitioner::of_key(key.as_bytes(), partitions) == partition)
+        })
+        .collect()
+}
+
+/// Sets these fields of a sample to a number; a string stays a string. A sample that is no JSON object stays as it is.
+fn numbered(sample: &str, fields: &[&str], number: u64) -> String {
+    let Some(mut value) = serde_json::from_str::<Value>(sample)
+        .ok()
+        .filter(|value| value.is_object() && !fields.is_empty())
+    else {
+        return sample.to_owned();
+    };
+    for path in fields {
+        let field = path.split('.').try_fold(&mut value, |parent, name| {
+            Some(parent.as_object_mut()?.entry(name).or_insert(json!({})))
+        });
+        if let Some(field) = field {
+            *field = if field.is_string() {
+                number.to_string().into()
+            } else {
+                number.into()
+            };
+        }
+    }
+    value.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_numbered_sample_keeps_its_types_and_other_fields() {
+        assert_eq!(
+            numbered(r#"{"a":"x","c":1}"#, &["a", "b.id", "c.id"], 7),
+            r#"{"a":"7","b":{"id":7},"c":1}"#
+        );
+        assert_eq!(numbered("no JSON", &["id"], 7), "no JSON");
+    }
+}

@@ -1,0 +1,298 @@
+//! `crash-test`: runs a service, feeds it, and aims one fault after the other at the steps of its protocol.
+//!
+//! After each fault the service must catch up before the next one begins, so each loss has one cause. The feed and
+//! the checks use the nodes' own ports, so all recorded traffic is the service's.
+
+mod faults;
+mod feed;
+mod instances;
+mod service;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::time::{Instant, Interval, MissedTickBehavior};
+
+use self::feed::Feed;
+use self::service::Service;
+use super::finding::{FindingKind, Severity};
+use super::outcome::Topics;
+use super::report::ApplicationReport;
+use super::round::{CrashTestResult, Round, RoundResult, RoundStatus};
+use super::topics::TopicReader;
+use super::{Recording, VerdictOptions};
+use crate::client::admin::NewTopic;
+use crate::client::bootstrap;
+use crate::model::ClusterSpec;
+use crate::scenarios::ScenarioError;
+use crate::scenarios::checker::Conclusion;
+use crate::supervisor::traffic::Activity;
+use crate::supervisor::{ClusterHandle, HealScope, register_profiles};
+
+pub use feed::FeedPlan;
+
+/// The time between two records of the steady feed, and between two looks at the relays.
+const TICK: Duration = Duration::from_millis(25);
+/// The time between two checks of the rules. It grows while a service makes no progress.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
+/// The longest wait for a step of the service: above the 30 s between the commits of Kafka Streams.
+const STEP_TIMEOUT: Duration = Duration::from_secs(45);
+/// The longest wait without a new output: above the default timeout of a transaction, and the check for it.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(100);
+/// A service that exits this often without a new output does not recover.
+const MAX_EXITS: u32 = 5;
+
+pub struct CrashTestPlan {
+    pub command: Vec<OsString>,
+    pub variables: Vec<(&'static str, String)>,
+    /// The file for the service's stdout and stderr.
+    pub log: PathBuf,
+    /// The topics to create, with their numbers of partitions.
+    pub topics: BTreeMap<String, u32>,
+    pub feed: FeedPlan,
+    pub options: VerdictOptions,
+    /// The rounds after the first; all if it is empty.
+    pub only: Vec<Round>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum CrashTestError {
+    #[error("cannot run the service: {0}")]
+    Spawn(#[from] std::io::Error),
+    #[error("the service ended before it read a record: {0}")]
+    Exited(std::process::ExitStatus),
+    #[error("the service did not connect within {} s", STEP_TIMEOUT.as_secs())]
+    NotConnected,
+    #[error("the service connected, but fetched no topic within {} s", STEP_TIMEOUT.as_secs())]
+    NotFetching,
+    #[error("cannot feed the service: {0}")]
+    Feed(#[from] crate::scenarios::error::Unmet),
+    #[error(transparent)]
+    Control(#[from] crate::supervisor::ControlError),
+    #[error(transparent)]
+    Check(#[from] ScenarioError),
+}
+
+type Result<T> = std::result::Result<T, CrashTestError>;
+
+/// Each method fails if the service cannot be run, or the cluster cannot be controlled, fed or read.
+pub struct CrashTest<'a> {
+    plan: &'a CrashTestPlan,
+    handle: &'a ClusterHandle,
+    spec: &'a ClusterSpec,
+    reader: TopicReader,
+    feed: Feed<'a>,
+    service: Service,
+    topics: Topics,
+    ticks: Interval,
+    /// What the relays had seen at the last tick.
+    activity: Activity,
+    /// How long the service took for its first commit.
+    commit_delay: Duration,
+    rounds: Vec<RoundResult>,
+    /// The last check.
+    recording: Recording,
+}
+
+impl<'a> CrashTest<'a> {
+    /// Creates the topics, starts the service, and waits until it fetches.
+    pub async fn start(
+        plan: &'a CrashTestPlan,
+        handle: &'a ClusterHandle,
+        spec: &'a ClusterSpec,
+    ) -> Result<Self> {
+        register_profiles(spec, Some(handle));
+        let reader = TopicReader::new(spec);
+        create_topics(&reader, &plan.topics).await?;
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let feed = Feed::open(plan, &reader).await?;
+        let mut test = Self {
+            plan,
+            handle,
+            spec,
+            reader,
+            feed,
+            service: Service::default(),
+            topics: Topics::default(),
+            ticks,
+            activity: Activity::default(),
+            commit_delay: Duration::ZERO,
+            rounds: Vec::new(),
+            recording: Recording::default(),
+        };
+        test.first_start().await?;
+        Ok(test)
+    }
+
+    /// The next round; `None` after the last one, or after one that leaves the service behind or broken.
+    pub fn next_round(&self) -> Option<Round> {
+        if self.rounds.iter().any(|done| done.status.ends_the_test()) {
+            return None;
+        }
+        let is_wanted = |round: &Round| {
+            *round == Round::NoFault || self.plan.only.is_empty() || self.plan.only.contains(round)
+        };
+        Round::all().filter(is_wanted).nth(self.rounds.len())
+    }
+
+    /// Injects the fault of a round, and waits until the service has caught up.
+    pub async fn play(&mut self, round: Round) -> Result<RoundResult> {
+        let began = Instant::now();
+        let status = if let Some(why) = self.obstacle(round) {
+            RoundStatus::NotApplicable(why)
+        } else {
+            let injected = self.inject(round).await?;
+            self.handle.heal(HealScope::All).await?;
+            // A service repeats its work before it reaches newer records, so their outputs follow all duplicates.
+            self.feed.push_to_each_partition()?;
+            match self.catch_up().await? {
+                RoundStatus::Passed => injected,
+                other => other,
+            }
+        };
+        if !status.ends_the_test() {
+            self.clean_up(round, began).await?;
+        }
+        let result = RoundResult {
+            round,
+            status,
+            took: began.elapsed(),
+        };
+        self.rounds.push(result.clone());
+        Ok(result)
+    }
+
+    /// Stops the service. The report has the last check, so that the stop does not count as a fault.
+    pub async fn finish(mut self) -> Result<ApplicationReport> {
+        self.service.terminate().await?;
+        self.recording.crash_test = Some(CrashTestResult {
+            rounds: self.rounds,
+            ..CrashTestResult::default()
+        });
+        Ok(ApplicationReport::new(self.recording))
+    }
+
+    /// Lets the feed send for a moment, starts the service again if it has exited, and looks at the relays.
+    async fn tick(&mut self) -> Result<()> {
+        tokio::select! {
+            _ = self.ticks.tick() => {}
+            error = self.feed.send() => return Err(error),
+        }
+        self.restart_if_exited().await?;
+        self.activity = self.handle.activity().await?;
+        Ok(())
+    }
+
+    /// Returns whether the condition was met in time. With [`Load::Steady`], each tick feeds a record.
+    async fn wait(
+        &mut self,
+        load: Load,
+        within: Duration,
+        is_met: impl Fn(&Self) -> bool,
+    ) -> Result<bool> {
+        let deadline = Instant::now() + within;
+        while Instant::now() < deadline {
+            if load == Load::Steady {
+                self.feed.push(1)?;
+            }
+            self.tick().await?;
+            if is_met(self) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn pass_time(&mut self, load: Load, time: Duration) -> Result<()> {
+        self.wait(load, time, |_| false).await.map(drop)
+    }
+
+    /// `None` while the service may still do its work. One that commits first writes its outputs later.
+    fn decision(
+        &self,
+        report: &ApplicationReport,
+        without_progress: Duration,
+    ) -> Option<RoundStatus> {
+        if report.conclusion() == Conclusion::Pass {
+            return Some(RoundStatus::Passed);
+        }
+        let worst = report.findings.first()?;
+        let patience = match worst.kind {
+            FindingKind::Pending | FindingKind::NoTraffic => PENDING_TIMEOUT,
+            FindingKind::RepeatedOutput | FindingKind::OutOfOrder => Duration::ZERO,
+            _ => self.plan.options.settle.max(2 * self.commit_delay),
+        };
+        let status = if worst.severity == Severity::Error {
+            RoundStatus::Failed
+        } else {
+            RoundStatus::Undecided
+        };
+        (without_progress >= patience).then(|| status(worst.message.clone()))
+    }
+
+    /// Checks the rules until they hold, or until no new output has come for long enough to decide.
+    async fn catch_up(&mut self) -> Result<RoundStatus> {
+        if !self
+            .wait(Load::Idle, PENDING_TIMEOUT, |test| test.feed.is_idle())
+            .await?
+        {
+            return Ok(RoundStatus::Undecided("the feed did not end".into()));
+        }
+        let (mut done, mut since, mut exits) = (0, Instant::now(), self.service.exits);
+        loop {
+            let (traffic, options) = (self.handle.traffic().await?, self.plan.options.clone());
+            self.reader
+                .update(&mut self.topics, &traffic, &options.rules)
+                .await?;
+            let report = ApplicationReport::new(Recording {
+                traffic,
+                topics: self.topics.clone(),
+                options,
+                crash_test: None,
+            });
+            let now_done = report.rules.iter().map(|rule| rule.done).sum();
+            if now_done > done {
+                (done, since, exits) = (now_done, Instant::now(), self.service.exits);
+            }
+            let status = self.decision(&report, since.elapsed());
+            self.recording = report.recording;
+            if let Some(status) = status {
+                return Ok(status);
+            }
+            if self.service.exits - exits >= MAX_EXITS {
+                return Ok(RoundStatus::Failed(format!(
+                    "the service exited {MAX_EXITS} times without a new output"
+                )));
+            }
+            self.pass_time(Load::Idle, CHECK_EVERY + since.elapsed() / 10)
+                .await?;
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Load {
+    Idle,
+    Steady,
+}
+
+async fn create_topics(
+    reader: &TopicReader,
+    topics: &BTreeMap<String, u32>,
+) -> std::result::Result<(), ScenarioError> {
+    let controller = bootstrap::controller(&reader.brokers, reader.limit).await?;
+    for (name, partitions) in topics {
+        let topic = NewTopic {
+            name: name.clone(),
+            partitions: Some(*partitions),
+            replication_factor: Some(reader.brokers.len().min(3) as u16),
+            configs: Vec::new(),
+        };
+        controller.create_topic(topic).await?;
+        bootstrap::wait_for_topic(&reader.brokers, name).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! A finding as a report shows it, with its kind and severity.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// A finding lists this many examples.
+pub const EXAMPLES: usize = 3;
+
+#[derive(Debug, Clone, Serialize)]
+pub struct Finding {
+    pub severity: Severity,
+    pub kind: FindingKind,
+    /// A client id, a rule, or the run as a whole.
+    pub subject: String,
+    pub message: String,
+    pub details: Vec<String>,
+    /// The times that the timeline marks.
+    #[serde(skip)]
+    pub marks: Vec<Duration>,
+}
+
+impl Finding {
+    pub fn new(kind: FindingKind, subject: &str, message: impl Into<String>) -> Self {
+        Self {
+            severity: kind.severity(),
+            kind,
+            subject: subject.to_owned(),
+            message: message.into(),
+            details: Vec::new(),
+            marks: Vec::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn detail(mut self, detail: impl Into<String>) -> Self {
+        self.details.push(detail.into());
+        self
+    }
+
+    /// Adds the change that repairs the application, if the traffic shows one.
+    #[must_use]
+    pub fn advice(mut self, advice: Option<&str>) -> Self {
+        self.details.extend(advice.map(String::from));
+        self
+    }
+
+    /// Adds the first [`EXAMPLES`] items as details.
+    #[must_use]
+    pub fn examples(self, all: impl IntoIterator<Item = String>) -> Self {
+        all.into_iter().take(EXAMPLES).fold(self, Self::detail)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Error,
+    Unknown,
+    Warning,
+    /// A fact, also with `--strict`.
+    Note,
+}
+
+impl FindingKind {
+    /// Without `--strict` and `--allow`.
+    fn severity(self) -> Severity {
+        match self {
+            Self::Unacked
+            | Self::Lost
+            | Self::CommandFailed
+            | Self::MissingOutput
+            | Self::RepeatedOutput
+            | Self::UnexpectedOutput
+            | Self::OutOfOrder
+            | Self::StuckGroup
+            | Self::EarlyCommit => Severity::Error,
+            Self::NoTraffic | Self::Pending | Self::NoFault | Self::Undecided => Severity::Unknown,
+            Self::AbortedInput
+            | Self::Duplicate
+            | Self::SkippedOffsets
+            | Self::WeakAcks
+            | Self::NoIdempotence => Severity::Warning,
+            Self::ConsumedAgain | Self::NotChecked => Severity::Note,
+        }
+    }
+}
+
+impl Severity {
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Error => "✗ error",
+            Self::Unknown => "? unknown",
+            Self::Warning => "! warning",
+            Self::Note => "note",
+        }
+    }
+}
+
+/// The values of `--allow` are those that are not skipped. Of equally severe findings, earlier kinds come first.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum FindingKind {
+    Unacked,
+    #[value(skip)]
+    Lost,
+    #[value(skip)]
+    CommandFailed,
+    #[value(skip)]
+    MissingOutput,
+    #[value(skip)]
+    RepeatedOutput,
+    #[value(skip)]
+    UnexpectedOutput,
+    #[value(skip)]
+    OutOfOrder,
+    StuckGroup,
+    AbortedInput,
+    Duplicate,
+    ConsumedAgain,
+    SkippedOffsets,
+    EarlyCommit,
+    WeakAcks,
+    NoIdempotence,
+    #[value(skip)]
+    NoTraffic,
+    #[value(skip)]
+    Pending,
+    #[value(skip)]
+    NoFault,
+    #[value(skip)]
+    NotChecked,
+    #[value(skip)]
+    Undecided,
+}

@@ -1,0 +1,38 @@
+//! Formats the times and the numbers of a report.
+
+use std::time::Duration;
+
+use crate::supervisor::traffic::Traffic;
+
+/// Formats a time as `3.10 s`.
+pub fn moment(at: Duration) -> String {
+    format!("{:.2} s", at.as_secs_f64())
+}
+
+/// `at 3.10 s, during kill node-1`: a time with the last fault that began before it.
+pub fn when(traffic: &Traffic, at: Duration) -> String {
+    let fault = traffic
+        .faults
+        .iter()
+        .rfind(|fault| fault.began <= at)
+        .map(|fault| {
+            let word = if fault.ended.is_some_and(|ended| ended < at) {
+                "after"
+            } else {
+                "during"
+            };
+            format!(", {word} {}", fault.fault)
+        });
+    format!("at {}{}", moment(at), fault.unwrap_or_default())
+}
+
+/// Formats a number with thousands separators: `12,403`.
+pub fn grouped(number: u64) -> String {
+    indicatif::HumanCount(number).to_string()
+}
+
+/// A count with its noun: `1 record`, `12,403 records`.
+pub fn several(number: u64, noun: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{} {noun}{plural}", grouped(number))
+}

@@ -1,0 +1,192 @@
+//! The words for the problems of a rule.
+
+use super::STUCK_ADVICE;
+use super::format::{grouped, moment, several, when};
+use crate::scenarios::application::checks::matching::{Matching, Occurrence};
+use crate::scenarios::application::checks::problem::{Doubt, Repair, RuleProblem};
+use crate::scenarios::application::checks::record_times::RecordTimes;
+use crate::scenarios::application::finding::{Finding, FindingKind};
+use crate::scenarios::history::millis;
+
+const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output; if the service stores its inputs first, use --allow early-commit";
+
+pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
+    let (times, output) = (&matching.times, matching.rule.output_text());
+    let stories = |kind, inputs: &[Occurrence<'_>], what: &str| {
+        about_inputs(matching, kind, inputs.len(), what)
+            .examples(inputs.iter().map(|input| story(times, *input)))
+    };
+    match problem {
+        RuleProblem::Lost { inputs, repair } => {
+            let what = format!("lost: never written to {output}");
+            let commits = inputs.iter().filter_map(|input| times.commit(*input));
+            Finding {
+                marks: commits.map(|commit| commit.at).collect(),
+                ..stories(FindingKind::MissingOutput, &inputs, &what).advice(repair.map(advice))
+            }
+        }
+        RuleProblem::Stuck { inputs, time } => {
+            let what = format!("stuck: no commit and no output for {}", moment(time));
+            stories(FindingKind::StuckGroup, &inputs, &what).detail(STUCK_ADVICE)
+        }
+        RuleProblem::Pending(inputs) => {
+            let what = "pending: neither processed nor committed";
+            stories(FindingKind::Pending, &inputs, what)
+        }
+        RuleProblem::InOpenTransaction(inputs) => {
+            let what = "with their output in an open transaction";
+            stories(FindingKind::Pending, &inputs, what)
+        }
+        RuleProblem::Repeated { outputs, repair } => {
+            let what = format!("more than once in {output}");
+            about_inputs(matching, FindingKind::RepeatedOutput, outputs.len(), &what)
+                .examples(outputs.iter().map(|pair| repetition(times, pair)))
+                .advice(repair.map(advice))
+        }
+        RuleProblem::WithoutInput(outputs) => without_input(matching, &outputs),
+        RuleProblem::OfAbortedInput(outputs) => without_input(matching, &outputs)
+            .detail("the input is in an aborted transaction: set isolation.level=read_committed"),
+        RuleProblem::OutOfOrder { outputs, repair } => {
+            let examples = outputs
+                .iter()
+                .map(|[earlier, later]| format!("{later} does not follow {earlier}"));
+            about_inputs(
+                matching,
+                FindingKind::OutOfOrder,
+                outputs.len(),
+                "out of order",
+            )
+            .examples(examples)
+            .advice(repair.map(advice))
+        }
+        RuleProblem::EarlyCommit { inputs, first, by } => {
+            let what = "committed before the output was acknowledged";
+            about_inputs(matching, FindingKind::EarlyCommit, inputs, what)
+                .detail(format!("{first}: {:.1} ms early", millis(by)))
+                .detail(EARLY_COMMIT_ADVICE)
+        }
+        RuleProblem::Undecided(doubt) => Finding::new(
+            FindingKind::Undecided,
+            &matching.rule.to_string(),
+            reason(matching, doubt),
+        ),
+    }
+}
+
+fn about_inputs(matching: &Matching<'_>, kind: FindingKind, count: usize, what: &str) -> Finding {
+    let (count, all) = (
+        grouped(count as u64),
+        several(matching.input_records(), "record"),
+    );
+    Finding::new(
+        kind,
+        &matching.rule.to_string(),
+        format!("{count} of {all} of {} {what}", matching.rule.input),
+    )
+}
+
+/// Only `=>` forbids such outputs.
+fn without_input(Matching { rule, .. }: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Finding {
+    let kind = if rule.exactly_once {
+        FindingKind::UnexpectedOutput
+    } else {
+        FindingKind::AbortedInput
+    };
+    let message = format!(
+        "{} of {} without a committed input",
+        several(outputs.len() as u64, "record"),
+        rule.output_text()
+    );
+    Finding::new(kind, &rule.to_string(), message).examples(outputs.iter().map(ToString::to_string))
+}
+
+fn repetition(times: &RecordTimes<'_>, [first, last]: &[Occurrence<'_>; 2]) -> String {
+    let sent = times
+        .ack(*last)
+        .map(|batch| format!(", sent {}", when(times.traffic, batch.sent)));
+    format!("{first}, again at {last}{}", sent.unwrap_or_default())
+}
+
+/// What happened to an input, in the order of time: its last fetch, its commit, and the faults around them.
+fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
+    if input.partition.is_none() {
+        return input.to_string();
+    }
+    let (fetch, commit) = (times.fetches(input).last(), times.commit(input));
+    let mut events = Vec::new();
+    events.extend(fetch.map(|fetch| {
+        (
+            fetch.at,
+            format!("fetched by {}", times.traffic.clients[fetch.client].id),
+        )
+    }));
+    events.extend(commit.map(|commit| (commit.at, String::from("committed"))));
+    let mut faults = times.traffic.faults.iter();
+    let related: Vec<_> = match (fetch, commit) {
+        (Some(fetch), _) => faults
+            .filter(|period| period.ended.is_none_or(|ended| ended >= fetch.at))
+            .take(2)
+            .collect(),
+        (None, Some(commit)) => faults
+            .rfind(|period| period.began <= commit.at)
+            .into_iter()
+            .collect(),
+        (None, None) => Vec::new(),
+    };
+    events.extend(
+        related
+            .iter()
+            .map(|period| (period.began, period.fault.to_string())),
+    );
+    events.sort();
+    let mut parts = Vec::from_iter(fetch.is_none().then(|| String::from("never fetched")));
+    parts.extend(
+        events
+            .iter()
+            .map(|(at, what)| format!("{what} at {}", moment(*at))),
+    );
+    format!("{input}: {}", parts.join(", "))
+}
+
+fn advice(repair: Repair) -> &'static str {
+    match repair {
+        Repair::CorrectTheRule => {
+            "no input has an output: are the topics and fields of the rule right?"
+        }
+        Repair::StartOffset => {
+            "the consumer skipped this record: see auto.offset.reset, seek, and what it commits"
+        }
+        Repair::CommitLast => {
+            "commit only after the output is stored: wait for each write, and check its result"
+        }
+        Repair::OffsetsInTransaction => {
+            "commit the offsets within the transaction: see sendOffsetsToTransaction"
+        }
+        Repair::Transactions => "exactly once needs transactions; '->' checks at least once",
+        Repair::Idempotence => "a later request can overtake a retry: set enable.idempotence=true",
+    }
+}
+
+fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
+    let (input, output) = (&matching.rule.input, matching.rule.output_text());
+    match doubt {
+        Doubt::NoInput => format!("{input} has no records, or there is no such topic"),
+        Doubt::UnreadableInput => format!(
+            "{input} has {} without that key or field; TOPIC.FIELD names a JSON field",
+            several(matching.inputs.unreadable, "record")
+        ),
+        Doubt::UnreadableOutput => format!(
+            "{output} has {} without that key or JSON field; exec:COMMAND reads other formats",
+            several(matching.outputs.unreadable, "record")
+        ),
+        Doubt::RemovedRecords => {
+            "retention, compaction or a deletion has removed records before the check".into()
+        }
+        Doubt::RepeatedIds => format!(
+            "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"
+        ),
+        Doubt::NoRepeatedKey => {
+            "`in order` needs records with the same key, and a TOPIC.FIELD as their id".into()
+        }
+    }
+}

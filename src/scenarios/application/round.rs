@@ -1,0 +1,195 @@
+//! The rounds of `crash-test`, and their results.
+//!
+//! As in Filibuster (Meiklejohn et al., SoCC 2021), a run without faults shows the steps, and each step gets each fault.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::scenarios::checker::Conclusion;
+use crate::supervisor::FaultApi;
+
+/// The steps that most often hide a loss come first.
+const STEPS: [FaultApi; 6] = [
+    FaultApi::Produce,
+    FaultApi::OffsetCommit,
+    FaultApi::TxnOffsetCommit,
+    FaultApi::EndTxn,
+    FaultApi::Fetch,
+    FaultApi::JoinGroup,
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Round {
+    NoFault,
+    KillBefore(FaultApi),
+    KillAfter(FaultApi),
+    LostResponse(FaultApi),
+    Retry(FaultApi),
+    Sigterm,
+    AbortedInput,
+    SecondInstance,
+    FrozenInstance,
+    LeaderOutage,
+    NoOffsets,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct CrashTestResult {
+    pub rounds: Vec<RoundResult>,
+    /// The command that repeats the worst round.
+    pub repeat: String,
+    /// The last lines that the service has printed.
+    pub output: Vec<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RoundResult {
+    pub round: Round,
+    pub status: RoundStatus,
+    pub took: Duration,
+}
+
+/// Each but the first has its reason.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RoundStatus {
+    Passed,
+    NotApplicable(String),
+    /// The rules hold, but the fault did not hit the service.
+    Missed(String),
+    Undecided(String),
+    Failed(String),
+}
+
+impl Round {
+    /// In the order in which they run.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let kills = STEPS
+            .into_iter()
+            .flat_map(|step| [Self::KillBefore(step), Self::KillAfter(step)]);
+        let errors = STEPS
+            .into_iter()
+            .flat_map(|step| [Self::LostResponse(step), Self::Retry(step)]);
+        let others = [
+            Self::Sigterm,
+            Self::AbortedInput,
+            Self::SecondInstance,
+            Self::FrozenInstance,
+            Self::LeaderOutage,
+            Self::NoOffsets,
+        ];
+        std::iter::once(Self::NoFault)
+            .chain(kills)
+            .chain(errors)
+            .chain(others)
+    }
+
+    /// The step that the service must have for this round.
+    pub fn step(self) -> Option<FaultApi> {
+        match self {
+            Self::KillBefore(step)
+            | Self::KillAfter(step)
+            | Self::LostResponse(step)
+            | Self::Retry(step) => Some(step),
+            Self::SecondInstance | Self::FrozenInstance => Some(FaultApi::JoinGroup),
+            Self::AbortedInput | Self::NoOffsets => Some(FaultApi::Fetch),
+            Self::NoFault | Self::Sigterm | Self::LeaderOutage => None,
+        }
+    }
+
+    /// What the round does, as a sentence.
+    pub fn description(self) -> String {
+        match self {
+            Self::NoFault => "None, so the rule or the service is wrong.".into(),
+            Self::KillBefore(step) => {
+                format!("The service was killed while its {step} request was on its way.")
+            }
+            Self::KillAfter(step) => {
+                format!("The service was killed right after its {step} request had succeeded.")
+            }
+            Self::LostResponse(step) => {
+                format!("The broker executed one {step} request, and its response was lost.")
+            }
+            Self::Retry(step) => {
+                format!("One {step} request got a retriable error, and later ones succeeded.")
+            }
+            Self::Sigterm => "The service got SIGTERM while it was processing records.".into(),
+            Self::AbortedInput => "The input had records of an aborted transaction.".into(),
+            Self::SecondInstance => {
+                "A second instance joined the group, and took over partitions.".into()
+            }
+            Self::FrozenInstance => {
+                "An instance was paused, and went on after its partitions had moved.".into()
+            }
+            Self::LeaderOutage => {
+                "A partition had no leader for as long as in a failover of Kafka.".into()
+            }
+            Self::NoOffsets => {
+                "The service was killed before its first commit, and more records arrived.".into()
+            }
+        }
+    }
+}
+
+impl fmt::Display for Round {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoFault => f.write_str("no-fault"),
+            Self::KillBefore(step) => write!(f, "kill-before-{step}"),
+            Self::KillAfter(step) => write!(f, "kill-after-{step}"),
+            Self::LostResponse(step) => write!(f, "lost-{step}-response"),
+            Self::Retry(step) => write!(f, "retry-{step}"),
+            Self::Sigterm => f.write_str("sigterm"),
+            Self::AbortedInput => f.write_str("aborted-input"),
+            Self::SecondInstance => f.write_str("second-instance"),
+            Self::FrozenInstance => f.write_str("frozen-instance"),
+            Self::LeaderOutage => f.write_str("leader-outage"),
+            Self::NoOffsets => f.write_str("no-offsets"),
+        }
+    }
+}
+
+impl RoundStatus {
+    pub fn conclusion(&self) -> Conclusion {
+        match self {
+            Self::Passed | Self::NotApplicable(_) => Conclusion::Pass,
+            Self::Missed(_) | Self::Undecided(_) => Conclusion::Unknown,
+            Self::Failed(_) => Conclusion::Fail,
+        }
+    }
+
+    /// Whether a later round would be blamed for what this one has left.
+    pub fn ends_the_test(&self) -> bool {
+        matches!(self, Self::Undecided(_) | Self::Failed(_))
+    }
+
+    /// `pass`, `skipped`, `unknown` or `fail`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::NotApplicable(_) => "skipped",
+            other => other.conclusion().name(),
+        }
+    }
+
+    pub fn reason(&self) -> &str {
+        match self {
+            Self::Passed => "",
+            Self::NotApplicable(why)
+            | Self::Missed(why)
+            | Self::Undecided(why)
+            | Self::Failed(why) => why,
+        }
+    }
+}
+
+impl CrashTestResult {
+    /// The round that decides the verdict; `None` if all have passed.
+    pub fn worst(&self) -> Option<&RoundResult> {
+        let open = self
+            .rounds
+            .iter()
+            .filter(|round| round.status.conclusion() != Conclusion::Pass);
+        open.max_by_key(|round| round.status.conclusion())
+    }
+}

@@ -53,10 +53,8 @@ def service(source, folder):
     """Returns the command that runs a source file. Java classes are written to `folder`."""
     if source.suffix != ".java":
         return command(source)
-    jars, copy = (
-        INSTALLED / "examples-java",
-        ["mvn", "-q", "-B", "-f", EXAMPLES / "java", "dependency:copy-dependencies"],
-    )
+    jars = INSTALLED / "examples-java"
+    copy = ["mvn", "-q", "-B", "-f", EXAMPLES / "java", "dependency:copy-dependencies"]
     once(jars, lambda unfinished: run(*copy, f"-DoutputDirectory={unfinished}"))
     run("javac", "-d", folder, "-cp", f"{jars}/*", source)
     return ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}:{jars}/*", "Billing"]

@@ -64,7 +64,7 @@ export interface Verdict {
     outage_ms: number | null;
   }[];
   findings: {
-    severity: "error" | "warning" | "unknown";
+    severity: "error" | "warning" | "unknown" | "note";
     kind: string;
     subject: string;
     message: string;

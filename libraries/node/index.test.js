@@ -25,7 +25,7 @@ test("a producer survives a leader kill", async (t) => {
   assert.equal(clients.find((client) => client.client_id === "kafkajs").acked, 2);
   assert.equal((await cluster.verdict({ strict: true })).verdict, "fail", "idempotence is off");
   const options = { expect: ["orders -> invoices"], allowUnacked: true, settle: "1s" };
-  assert.equal((await cluster.verdict(options)).verdict, "fail");
+  assert.equal((await cluster.verdict(options)).verdict, "unknown");
 });
 
 test("no traffic does not pass, and close removes the cluster", async () => {

@@ -141,6 +141,9 @@ pub struct ClientListener {
     pub host: String,
     /// Node 1 first. Empty until the ports are reserved.
     pub ports: Vec<u16>,
+    /// Whether the nodes advertise their own ports, so that a client that starts at one of them passes no relay.
+    #[serde(default)]
+    pub can_be_bypassed: bool,
 }
 
 impl ClientListener {
@@ -150,6 +153,7 @@ impl ClientListener {
             address,
             host: address.to_string(),
             ports: Vec::new(),
+            can_be_bypassed: false,
         }
     }
 
@@ -176,6 +180,14 @@ impl ClusterSpec {
         relays.map_or(self.ports.of(node).kafka, |links| {
             links.ports[node.position()]
         })
+    }
+
+    /// The port that a node has in the responses of the nodes.
+    pub fn port_in_metadata(&self, node: NodeId) -> u16 {
+        match &self.client_links {
+            Some(relays) if relays.can_be_bypassed => self.ports.of(node).kafka,
+            _ => self.advertised_port(node),
+        }
     }
 
     /// The number of nodes.

@@ -95,8 +95,10 @@ impl PortLease {
     /// so their bind succeeds only if the reservation has SO_REUSEADDR, too. Fails if the socket option
     /// cannot be set.
     pub fn allow_reuse(&self) -> io::Result<()> {
-        let mut sockets = self.reserved.iter().flat_map(|port| &port.sockets);
-        sockets.try_for_each(|socket| socket.set_reuse_address(true))
+        let sockets = self.reserved.iter().flat_map(|port| &port.sockets);
+        sockets
+            .chain(&self.relays)
+            .try_for_each(|socket| socket.set_reuse_address(true))
     }
 }
 

@@ -39,9 +39,7 @@ fn the_verdict_is_unknown_if_no_requested_fault_took_effect() {
             "{verdict}"
         );
         assert!(
-            verdict["findings"]
-                .to_string()
-                .contains("no fault took effect"),
+            verdict["findings"].to_string().contains("did not hit"),
             "{verdict}"
         );
     }
@@ -59,8 +57,14 @@ fn run_exits_with_the_code_of_a_failed_command_or_else_of_the_verdict() {
         0
     );
     assert_eq!(code("true"), 7);
+    assert_eq!(code(input), 7);
     assert!(!user.path("tmp/report").exists());
-    assert_eq!(code(input), 1);
+    assert_eq!(
+        code(&format!(
+            "{input}; $0 consume a --group g --from-beginning --max 1"
+        )),
+        1
+    );
     assert!(user.path("tmp/report/report.html").exists());
     assert_eq!(code(&format!("{input}; exit 42")), 42);
 }
@@ -84,10 +88,10 @@ fn faults_run_in_sequence_and_app_kill_also_kills_child_processes() {
     assert_eq!(
         names,
         [
+            "lose-response",
             "kill",
             "pause",
             "disk-full",
-            "lose-response",
             "stop",
             "stop",
             "stop",

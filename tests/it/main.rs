@@ -11,6 +11,7 @@ mod cli_snapshots;
 mod client_links;
 mod compaction;
 mod consume;
+mod crash_test;
 mod cuts;
 mod damage;
 mod delete_records;

@@ -21,7 +21,7 @@ while True:
     if not orders:
         continue
     # MISTAKE: after a crash, the service does not read these orders again.
-    consumer.commit()
+    consumer.commit(asynchronous=False)
     for order in orders:
         producer.produce("invoices", order.value(), order.key(), on_delivery=check_delivery)
     producer.flush()

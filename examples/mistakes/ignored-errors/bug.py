@@ -19,4 +19,4 @@ while True:
         producer.produce("invoices", order.value(), order.key())
     # MISTAKE: flush also returns when the sends have failed.
     producer.flush()
-    consumer.commit()
+    consumer.commit(asynchronous=False)

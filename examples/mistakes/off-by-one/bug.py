@@ -32,4 +32,4 @@ while True:
     for order in orders:
         producer.produce("invoices", order.value(), order.key(), on_delivery=check_delivery)
     producer.flush()
-    consumer.commit()
+    consumer.commit(asynchronous=False)

@@ -33,7 +33,7 @@ func TestAProducerSurvivesALeaderKill(t *testing.T) {
 		t.Fatal(verdict.Text)
 	}
 	checks := chronik.Checks{Expect: []string{"orders -> invoices"}, AllowUnacked: true, Settle: time.Second}
-	wantVerdict(t, cluster, checks, "fail")
+	wantVerdict(t, cluster, checks, "unknown")
 }
 
 func TestNoTrafficDoesNotPassAndCloseEndsTheCluster(t *testing.T) {

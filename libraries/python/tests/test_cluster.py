@@ -35,7 +35,7 @@ def test_a_producer_survives_a_leader_kill(chronik):
     verdict = chronik.verdict(strict=True)
     assert verdict["verdict"] == "pass", verdict["text"]
     assert sum(client["acked"] for client in verdict["clients"]) == 20
-    assert chronik.verdict("orders -> invoices", allow_unacked=True, settle="1s")["verdict"] == "fail"
+    assert chronik.verdict("orders -> invoices", allow_unacked=True, settle="1s")["verdict"] == "unknown"
 
 
 @pytest.mark.chronik(nodes=1, like="kafka")

@@ -192,6 +192,7 @@ impl Args {
             timeout: engine.ready_within(),
             engine: Some(engine),
             client_links: true,
+            direct_clients: true,
             ..LaunchRequest::ephemeral(ClusterName::unique("run"))
         })
     }
@@ -212,8 +213,8 @@ impl Args {
 
     /// In a rule, the name of a topic ends at the first dot unless an option names a longer one.
     fn topics(&self, feed: &FeedPlan, rules: &[Rule]) -> BTreeMap<String, u32> {
-        let fed = feed.topics.keys().map(|name| (name.clone(), PARTITIONS));
-        let mut topics: BTreeMap<_, _> = fed.chain(self.topic.iter().cloned()).collect();
+        let inputs = feed.topics.keys().map(|name| (name.clone(), PARTITIONS));
+        let mut topics: BTreeMap<_, _> = inputs.chain(self.topic.iter().cloned()).collect();
         for side in rules.iter().flat_map(Rule::sides) {
             if let Some(name) = side.topic(|name| topics.contains_key(name) || !name.contains('.'))
             {
@@ -291,6 +292,7 @@ fn failure(error: CrashTestError, output: &[String]) -> Failure {
         CrashTestError::Feed(_) | CrashTestError::Check(_) => {
             return Failure::new(Exit::Inconclusive, "INCONCLUSIVE", error.to_string());
         }
+        CrashTestError::OldOutputs(_) => "delete the outputs of earlier runs, and print no heading",
         CrashTestError::Spawn(_) => "give the program and its arguments as separate words after --",
         CrashTestError::Exited(_) => {
             "the service must keep running; `chronik-dev run --faults` tests a command that ends"

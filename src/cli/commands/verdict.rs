@@ -164,14 +164,14 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
             "election_ms": fault.election.map(millis),
         })
     });
-    let test = report.recording.crash_test.as_ref();
-    let rounds = test.iter().flat_map(|test| &test.rounds).map(|result| json!({ "round": result.round.to_string(), "result": result.status.name(), "reason": result.status.reason(), "took_ms": millis(result.took) }));
+    let crash_test = report.recording.crash_test.as_ref();
+    let rounds = crash_test.iter().flat_map(|test| &test.rounds).map(|result| json!({ "round": result.round.to_string(), "result": result.status.name(), "reason": result.status.reason(), "took_ms": millis(result.took) }));
     json!({
         "verdict": report.conclusion().name(),
         "clients": report.clients.iter().filter(|client| client.is_active()).collect::<Vec<_>>(),
         "rules": report.rules,
         "rounds": rounds.collect::<Value>(),
-        "repeat": test.map(|test| &test.repeat),
+        "repeat": crash_test.map(|test| &test.repeat),
         "findings": report.findings,
         "faults": faults.collect::<Value>(),
         "not_visible": NOT_VISIBLE,

@@ -12,7 +12,7 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::similar;
 use crate::client::bootstrap::{self, BootstrapError};
 use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless};
-use crate::model::{Capability, NodeId};
+use crate::model::{Capability, ClusterSpec, NodeId};
 use crate::supervisor::{find, register_profiles};
 
 /// After this time without a leader, a partition is reported as unavailable. An election takes less
@@ -87,7 +87,13 @@ impl Target {
         drop(supervisor.nodes().await);
         let spec = cluster.spec()?;
         register_profiles(&spec, Some(&supervisor));
-        let address = |node| SocketAddr::from(([127, 0, 0, 1], spec.advertised_port(node)));
+        // Under `crash-test` only the service passes the relays, and not the commands of its feed and rules.
+        let port = if environment::is_cluster_of_run(&cluster.name) {
+            ClusterSpec::advertised_port
+        } else {
+            ClusterSpec::port_in_metadata
+        };
+        let address = |node| SocketAddr::from(([127, 0, 0, 1], port(&spec, node)));
         let data =
             find(&user_dirs(), &cluster.name).map(|directory| directory.node_data(NodeId(1)));
         Ok(Self {

@@ -86,14 +86,9 @@ impl TopicReader {
             .0
             .iter()
             .map(|ports| ([127, 0, 0, 1], ports.kafka).into());
-        let addresses: Vec<String> = spec
-            .ports
-            .0
-            .iter()
-            .map(|ports| format!("127.0.0.1:{}", ports.kafka))
-            .collect();
+
         let servers = ["BOOTSTRAP_SERVERS", "KAFKA_BOOTSTRAP_SERVERS"]
-            .map(|name| (name, addresses.join(",")));
+            .map(|name| (name, spec.ports.bootstrap()));
         Self {
             brokers: brokers.collect(),
             variables: [&servers[..], &[("CHRONIK_CLUSTER", spec.name.clone())]].concat(),

@@ -158,7 +158,7 @@ impl Supervisor {
             Peer {
                 id,
                 dial: relay.unwrap_or_else(|| ([127, 0, 0, 1], ports.raft).into()),
-                kafka_port: self.spec.advertised_port(id),
+                kafka_port: self.spec.port_in_metadata(id),
             }
         };
         let peers = self.spec.node_ids().filter(|peer| *peer != node);
@@ -169,7 +169,7 @@ impl Supervisor {
             node,
             parent_pid: Some(std::process::id()),
             ports: self.spec.ports.of(node),
-            advertised_port: Some(self.spec.advertised_port(node)),
+            advertised_port: Some(self.spec.port_in_metadata(node)),
             peers: peers.map(peer).collect(),
             data_dir: self.claimed.dir().node_data(node),
             settings: self.spec.settings.clone(),

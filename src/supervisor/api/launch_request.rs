@@ -46,6 +46,8 @@ pub struct LaunchRequest {
     pub links: LinkMode,
     /// Whether clients connect through relays.
     pub client_links: bool,
+    /// See [`ClientListener::can_be_bypassed`]. Only for an ephemeral cluster.
+    pub direct_clients: bool,
     pub containers: Option<ClientListener>,
     /// The `--set` values. They override the stored settings of the cluster, and are stored too.
     pub settings: Settings,
@@ -63,6 +65,7 @@ impl LaunchRequest {
             nodes: None,
             engine: None,
             client_links: false,
+            direct_clients: false,
             containers: None,
             home: DataLocation::Default,
             ports: PlanPolicy::Default,

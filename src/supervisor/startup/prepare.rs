@@ -183,12 +183,7 @@ async fn prepare_spec(
     if let Some(engine) = &request.engine {
         spec.engine = engine.clone();
     }
-    if !spec.engine.has(Capability::ReservedPorts) {
-        let doing = "release the ports to the engine";
-        lease
-            .allow_reuse()
-            .map_err(|source| StartError::System { doing, source })?;
-    }
+
     let many = spec.nodes() > MAX_RELAYED_NODES;
     if many && request.links == LinkMode::Relayed {
         notices.push(format!(
@@ -205,6 +200,23 @@ async fn prepare_spec(
     (spec.client_links, spec.containers) = (client_links, request.containers.clone());
     for listener in spec.client_links.iter_mut().chain(&mut spec.containers) {
         listener.ports = lease.reserve_relays(listener.address)?;
+    }
+    if let Some(relays) = spec
+        .client_links
+        .as_mut()
+        .filter(|_| request.direct_clients)
+    {
+        relays.can_be_bypassed = true;
+        // A client with a fixed address must still reach a relay, so the relays take the ports of the plan.
+        for (relay, node) in relays.ports.iter_mut().zip(&mut spec.ports.0) {
+            std::mem::swap(relay, &mut node.kafka);
+        }
+    }
+    if !spec.engine.has(Capability::ReservedPorts) {
+        let doing = "release the ports to the engine";
+        lease
+            .allow_reuse()
+            .map_err(|source| StartError::System { doing, source })?;
     }
     notices.extend(
         spec.containers

@@ -193,6 +193,7 @@ impl Args {
         let is_for_test = self.ephemeral && self.until_stdin_closes;
         Ok(LaunchRequest {
             client_links: self.clients.client_links,
+            direct_clients: false,
             containers: self.clients.containers()?,
             engine,
             cluster: self.cluster.named().name,

@@ -84,7 +84,7 @@ fn summary(
     stored: &StoredRecords<'_>,
     fetches: &Fetches<'_>,
 ) -> ClientSummary {
-    let (client, fetched) = (
+    let (client, consumer) = (
         &producer.traffic.clients[producer.client],
         &fetches.by_client[producer.client],
     );
@@ -101,8 +101,8 @@ fn summary(
         groups: client.groups.iter().cloned().collect(),
         acked,
         produced: never_acked.iter().map(|part| part.records).sum::<u64>() + acked,
-        consumed: fetched.new_records,
-        consumed_again: fetched.repeated_records,
+        consumed: consumer.new_records,
+        consumed_again: consumer.repeated_records,
         outage_ms: outage.map(millis),
         outage_fault,
     }

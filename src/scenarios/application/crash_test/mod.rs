@@ -21,7 +21,8 @@ use super::finding::{FindingKind, Severity};
 use super::outcome::Topics;
 use super::report::ApplicationReport;
 use super::round::{CrashTestResult, Round, RoundResult, RoundStatus};
-use super::topics::TopicReader;
+use super::rule::Side;
+use super::topics::{TopicReader, run_command};
 use super::{Recording, VerdictOptions};
 use crate::client::admin::NewTopic;
 use crate::client::bootstrap;
@@ -67,6 +68,8 @@ pub enum CrashTestError {
     NotConnected,
     #[error("the service connected, but fetched no topic within {} s", STEP_TIMEOUT.as_secs())]
     NotFetching,
+    #[error("{0} lists ids before the first record was fed, and they could hide a loss")]
+    OldOutputs(Side),
     #[error("cannot feed the service: {0}")]
     Feed(#[from] crate::scenarios::error::Unmet),
     #[error(transparent)]
@@ -124,7 +127,27 @@ impl<'a> CrashTest<'a> {
             recording: Recording::default(),
         };
         test.first_start().await?;
+        test.reject_old_outputs().await?;
         Ok(test)
+    }
+
+    /// The feed begins with the same numbers in each test. A command may fail until the service has written something.
+    async fn reject_old_outputs(&self) -> Result<()> {
+        for side in self
+            .plan
+            .options
+            .rules
+            .iter()
+            .flat_map(|rule| &rule.outputs)
+        {
+            if let Side::Command(command) = side
+                && let Ok(ids) = run_command(command, &self.reader.variables).await
+                && !ids.trim().is_empty()
+            {
+                return Err(CrashTestError::OldOutputs(side.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// The next round; `None` after the last one, or after one that leaves the service behind or broken.

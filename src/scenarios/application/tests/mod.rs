@@ -1,24 +1,23 @@
 //! Each finding has a run that shows it, and a similar one that does not. A record is one letter,
 //! which is also its key.
 
+mod rules;
+
 use super::finding::FindingKind::*;
-use super::outcome::{PartitionLog, StoredBatch};
+use super::outcome::{BatchState, Listing, PartitionLog};
 use super::*;
 use crate::model::NodeId;
 use crate::protocol::records::Record;
 use crate::scenarios::checker::Conclusion;
 use crate::scenarios::report::application_html;
 use crate::supervisor::traffic::*;
-use crate::supervisor::{Fault, FaultId, ProcessFault};
+use crate::supervisor::{Fault, FaultId, ProcessFault, ServiceFault};
 
+const APP_KILL: Fault = Fault::Application(ServiceFault::Kill);
 const KILL: Fault = Fault::Process(NodeId(1), ProcessFault::Kill);
 
 /// One client in one group. Each event takes a second.
-struct Run {
-    traffic: Traffic,
-    topics: Topics,
-    options: VerdictOptions,
-}
+type Run = Recording;
 
 fn partition(topic: &str) -> Partition {
     Partition {
@@ -44,9 +43,12 @@ fn run() -> Run {
         groups: ["billing".into()].into(),
         ..Client::default()
     };
-    let Rule { input, output, .. } = "in -> out".parse().unwrap();
-    let logs = [("in", input), ("out", output)]
-        .map(|(topic, side)| (partition(topic), PartitionLog::new([side].into_iter())));
+    let logs = ["in", "out", "dead"].map(|topic| {
+        (
+            partition(topic),
+            PartitionLog::new(topic.parse().into_iter()),
+        )
+    });
     Run {
         traffic: Traffic {
             clients: vec![client],
@@ -56,7 +58,7 @@ fn run() -> Run {
             logs: logs.into(),
             ..Topics::default()
         },
-        options: VerdictOptions::default(),
+        ..Run::default()
     }
 }
 
@@ -74,20 +76,30 @@ impl Run {
         self.with(|run| run.options.rules.push(rule.parse().unwrap()))
     }
 
+    fn log(&mut self, topic: &str) -> &mut PartitionLog {
+        self.topics.logs.get_mut(&partition(topic)).unwrap()
+    }
+
+    fn last_stored(self, topic: &str, state: BatchState) -> Self {
+        self.with(|run| run.log(topic).batches.last_mut().unwrap().state = state)
+    }
+
+    /// Lets time pass while the consumer sends heartbeats.
+    fn alive_for(self, seconds: u64) -> Self {
+        self.after(seconds)
+            .with(|run| run.traffic.clients[0].last_active = Some(run.traffic.now))
+    }
+
     fn stored(mut self, topic: &str, letters: &str) -> Self {
-        let end = self.topics.ends.entry(partition(topic)).or_default();
-        let log = self.topics.logs.get_mut(&partition(topic)).unwrap();
-        let records: Vec<_> = (*end..)
+        let log = self.log(topic);
+        let records: Vec<_> = (log.end..)
             .zip(letters.chars())
             .map(|(offset, letter)| record(offset, &letter.to_string()))
             .collect();
-        log.add_keys(topic, &records);
-        log.batches.push(StoredBatch {
-            offset: *end,
-            timestamp_ms: 0,
-            digests: letters.bytes().map(u64::from).collect(),
-        });
-        *end += letters.len() as i64;
+        let mut batch = log.describe(topic, &records);
+        batch.digests = letters.bytes().map(u64::from).collect();
+        log.batches.push(batch);
+        log.end += letters.len() as i64;
         self
     }
 
@@ -115,12 +127,7 @@ impl Run {
     }
 
     fn acked(self, letters: &str) -> Self {
-        let offset = self
-            .topics
-            .ends
-            .get(&partition("out"))
-            .copied()
-            .unwrap_or(0);
+        let offset = self.topics.logs[&partition("out")].end;
         self.stored("out", letters)
             .sent(letters, BatchResult::Acked { offset })
     }
@@ -138,9 +145,10 @@ impl Run {
 
     fn fetched(mut self, from: i64, to: i64) -> Self {
         let at = self.traffic.now;
-        self.traffic.clients[0].last_fetch = Some(at);
+        self.traffic.clients[0].last_active = Some(at);
         self.traffic.fetches.push(FetchedRange {
             client: 0,
+            connection: 0,
             partition: partition("in"),
             offsets: from..to,
             records: to.abs_diff(from),
@@ -150,6 +158,9 @@ impl Run {
     }
 
     fn committed(mut self, offset: i64) -> Self {
+        self.topics
+            .committed
+            .insert("billing".into(), [(partition("in"), offset)].into());
         self.traffic.commits.push(CommittedOffset {
             client: 0,
             group: "billing".into(),
@@ -174,13 +185,18 @@ impl Run {
     }
 
     fn report(self) -> ApplicationReport {
-        check(self.traffic, &self.topics, &self.options)
+        ApplicationReport::new(self)
     }
 
     #[track_caller]
     fn finds(self, expected: &[FindingKind]) -> ApplicationReport {
         let report = self.report();
-        let kinds: Vec<_> = report.findings.iter().map(|finding| finding.kind).collect();
+        let kinds: Vec<_> = report
+            .findings
+            .iter()
+            .map(|finding| finding.kind)
+            .filter(|kind| *kind != NotChecked)
+            .collect();
         assert_eq!(kinds, expected, "{:#?}", report.findings);
         report
     }
@@ -209,17 +225,10 @@ fn a_send_that_fails_just_before_an_application_kill_is_not_reported() {
         .last(|batch| (batch.timestamp_ms, batch.sent) = (1, Duration::from_millis(1)));
     goes_on
         .with(|run| run.traffic.now /= 2)
-        .fault(Fault::Application(ServiceFault::Kill))
+        .fault(APP_KILL)
         .finds(&[Unacked]);
-    run()
-        .failed("a")
-        .fault(Fault::Application(ServiceFault::Kill))
-        .finds(&[]);
-    run()
-        .failed("a")
-        .after(5)
-        .fault(Fault::Application(ServiceFault::Kill))
-        .finds(&[Unacked]);
+    run().failed("a").fault(APP_KILL).finds(&[]);
+    run().failed("a").after(5).fault(APP_KILL).finds(&[Unacked]);
 }
 
 #[test]
@@ -280,7 +289,9 @@ fn the_strict_and_allow_options_decide_which_findings_fail_the_run() {
 fn missing_evidence_is_reported() {
     assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
     run().acked("a").expect("in -> out").finds(&[Undecided]);
-    let unharmed = run().acked("a").with(|run| run.options.needs_faults = true);
+    let unharmed = run()
+        .acked("a")
+        .with(|run| run.options.faults.push(ApplicationFault::LeaderKill));
     assert_eq!(unharmed.finds(&[NoFault]).conclusion(), Conclusion::Unknown);
 }
 
@@ -299,66 +310,6 @@ fn a_group_fetches_each_offset_once() {
         .committed(9)
         .finds(&[SkippedOffsets]);
     run().fetched(0, 5).committed(6).finds(&[SkippedOffsets]);
-}
-
-#[test]
-fn a_group_with_lag_must_fetch_after_a_fault() {
-    let left = |at| [("billing".into(), Duration::from_secs(at))].into();
-    let at = |offset| run().stored("in", "ab").fetched(0, offset).fault(KILL);
-    at(1).after(30).finds(&[StuckGroup]);
-    at(1).after(20).fault(KILL).after(20).finds(&[StuckGroup]);
-    at(1).after(29).finds(&[]);
-    at(2).after(30).finds(&[]);
-    at(1)
-        .after(30)
-        .with(|run| run.traffic.clients[0].left = left(30))
-        .finds(&[]);
-    at(1)
-        .after(30)
-        .with(|run| run.traffic.clients[0].left = left(31))
-        .finds(&[StuckGroup]);
-}
-
-#[test]
-fn an_input_committed_without_its_output_record_is_reported() {
-    let with = |rule| run().expect(rule).stored("in", "ab").fetched(0, 2);
-    with("in => out").acked("ab").committed(2).finds(&[]);
-    with("in -> out").acked("aba").finds(&[]);
-    with("in => out").acked("aba").finds(&[RepeatedOutput]);
-    let report = with("in -> out")
-        .committed(2)
-        .acked("a")
-        .fault(Fault::Application(ServiceFault::Kill))
-        .finds(&[MissingOutput, EarlyCommit]);
-    let story = "fetched by <app> at 0.00 s, committed at 1.00 s, app-kill at 3.00 s";
-    assert_eq!(
-        report.findings[0].details[0],
-        format!("in/0 offset 1 (\"b\"): {story}")
-    );
-    let page = application_html(&report);
-    assert!(page.contains("&lt;app&gt;") && !page.contains("<app>"));
-}
-
-#[test]
-fn a_rule_operand_names_a_topic_and_a_json_field() {
-    let Rule { input, .. } = "shop.orders.order.id->b".parse().unwrap();
-    assert_eq!(
-        input.topic(|name| ["shop", "shop.orders"].contains(&name)),
-        Some("shop.orders")
-    );
-    let key = |id: &str| {
-        input.key_of(
-            "shop.orders",
-            &record(0, &format!(r#"{{"order":{{"id": {id}}}}}"#)),
-        )
-    };
-    assert_eq!(
-        [key("7"), key("\"7\""), key("null"), key("}")],
-        [Some("7".into()), Some("7".into()), None, None]
-    );
-    for wrong in ["a", "a ->", "a -> b -> c"] {
-        assert!(wrong.parse::<Rule>().is_err());
-    }
 }
 
 #[test]
@@ -406,7 +357,7 @@ fn topics_are_not_read_from_a_deposed_leader() {
 #[test]
 fn pending_work_and_deleted_records_are_not_reported_as_errors() {
     let behind = || run().expect("in -> out").stored("in", "ab").acked("a");
-    behind().finds(&[MissingOutput]);
+    behind().finds(&[Pending]);
     behind()
         .with(|run| run.topics.input_ends = [(partition("in"), 1)].into())
         .finds(&[]);

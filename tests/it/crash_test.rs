@@ -1,0 +1,129 @@
+//! `crash-test` with services that are shell pipelines of chronik-dev. `compat/run mistakes` has real clients.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::support::user::{User, gone_within};
+
+const COPY_RULE: &str = "--expect=a.id -> b.id";
+/// Commits a record when it is in the pipe, before its copy is acked.
+const COMMITS_EARLY: &str = "$BIN consume a --group g --from-beginning --follow | $BIN produce b";
+/// Commits a record when it is in the file.
+const SINK: &str = "$BIN consume a --group g --from-beginning --follow --format '{key}' >> ids";
+
+/// Returns the exit code and the JSON envelope.
+fn crash_test(user: &User, options: &[&str], script: &str) -> (i32, Value) {
+    let words = [
+        &["crash-test", "--json", "--settle=1s"],
+        options,
+        &["--", "sh", "-c", script],
+    ]
+    .concat();
+    let output = user
+        .command(&words)
+        .env("BIN", env!("CARGO_BIN_EXE_chronik-dev"))
+        .current_dir(user.path("tmp"))
+        .output()
+        .unwrap();
+    (
+        output.status.code().unwrap(),
+        serde_json::from_slice(&output.stdout).unwrap(),
+    )
+}
+
+fn results(envelope: &Value) -> Vec<&str> {
+    let rounds = envelope["data"]["rounds"].as_array().into_iter().flatten();
+    rounds
+        .filter_map(|round| round["result"].as_str())
+        .collect()
+}
+
+#[test]
+fn an_early_commit_fails_in_its_round_and_verify_repeats_the_verdict() {
+    let user = User::new();
+    let (code, verdict) = crash_test(&user, &["--feed=a", COPY_RULE], COMMITS_EARLY);
+    assert_eq!(
+        (code, results(&verdict)),
+        (1, vec!["pass", "fail"]),
+        "{verdict}"
+    );
+    assert!(
+        verdict["data"]["repeat"]
+            .to_string()
+            .contains("--only kill-before-produce -- sh")
+    );
+    let junit = std::fs::read_to_string(user.path("tmp/report/junit.xml")).unwrap();
+    assert!(junit.contains("<failure"), "{junit}");
+    let (code, again) = user.json(&[
+        "verify",
+        user.path("tmp/report/recording.msgpack").to_str().unwrap(),
+    ]);
+    assert_eq!(
+        (code, &again["data"]["findings"]),
+        (1, &verdict["data"]["findings"])
+    );
+}
+
+#[test]
+fn a_sink_that_commits_last_passes_at_least_once_but_not_exactly_once() {
+    let only = "--only=kill-before-produce,kill-before-offset-commit,no-offsets";
+    let (code, verdict) = crash_test(
+        &User::new(),
+        &["--feed=a", only, "--expect=a -> exec:cat ids"],
+        SINK,
+    );
+    assert_eq!(
+        (code, results(&verdict)),
+        (0, vec!["pass", "skipped", "pass", "pass"]),
+        "{verdict}"
+    );
+    let (code, verdict) = crash_test(
+        &User::new(),
+        &["--feed=a", only, "--expect=a => exec:cat ids"],
+        SINK,
+    );
+    assert_eq!(
+        (code, results(&verdict)),
+        (1, vec!["pass", "skipped", "fail"]),
+        "{verdict}"
+    );
+}
+
+#[test]
+fn outputs_of_an_earlier_test_are_rejected() {
+    let (code, error) = crash_test(
+        &User::new(),
+        &["--feed=a", "--expect=a -> exec:seq 9999"],
+        SINK,
+    );
+    assert!(
+        code == 5 && error.to_string().contains("could hide a loss"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_wrong_rule_fails_before_any_fault_and_the_feed_command_is_no_client() {
+    let feed = r#"--feed-command=seq -f '{"id":%g}' $FEED_FIRST $((FEED_FIRST + FEED_COUNT - 1)) | $BIN produce a"#;
+    let (code, verdict) = crash_test(&User::new(), &[feed, COPY_RULE], SINK);
+    assert_eq!((code, results(&verdict)), (1, vec!["fail"]), "{verdict}");
+    let clients = verdict["data"]["clients"].as_array().unwrap();
+    assert!(
+        clients.iter().all(|client| client["produced"] == 0),
+        "{verdict}"
+    );
+}
+
+#[test]
+fn a_service_that_exits_at_its_start_shows_its_output_and_leaves_no_process() {
+    let user = User::new();
+    let script = "setsid sleep 120 & echo $! > child; echo no database; exit 3";
+    let (code, error) = crash_test(&user, &["--feed=a", COPY_RULE], script);
+    assert!(
+        code == 5 && error.to_string().contains("| no database"),
+        "{error}"
+    );
+    let child = std::fs::read_to_string(user.path("tmp/child")).unwrap();
+    gone_within(&[child.trim().parse().unwrap()], Duration::from_secs(1));
+}

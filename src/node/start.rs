@@ -186,7 +186,7 @@ async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
         leader_lost: cluster.events.leader_lost.subscribe(),
     };
     let gossip = cluster.context.gossip.clone();
-    let delay = planted_bugs::election_delay(cluster.spec().settings.election_delay());
+    let delay = cluster.spec().settings.election_delay();
     tasks.spawn(run_elections(
         gossip,
         cluster.groups.clone(),

@@ -1,8 +1,8 @@
 """Writes an invoice for each order, in a worker thread."""
 
 import os
-import queue
-import threading
+from collections import deque
+from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import Consumer, KafkaException, Producer
 
@@ -22,19 +22,13 @@ def bill(orders):
     for order in orders:
         producer.produce("invoices", order.value(), order.key(), on_delivery=check_delivery)
     producer.flush()
+    return orders
 
 
-def work():
-    while True:
-        bill(batches.get())
-
-
-batches = queue.Queue()
-worker = threading.Thread(target=work, daemon=True)
-worker.start()
+worker, jobs = ThreadPoolExecutor(1), deque()
 consumer.subscribe(["orders"])
-while worker.is_alive():
-    orders = [order for order in consumer.consume(100, timeout=0.1) if not order.error()]
-    if not orders:
-        continue
-    batches.put(orders)
+while True:
+    if orders := [order for order in consumer.consume(100, timeout=0.1) if not order.error()]:
+        jobs.append(worker.submit(bill, orders))
+    while jobs and jobs[0].done():
+        jobs.popleft().result()

@@ -2,8 +2,8 @@
 
 import contextlib
 import os
-import queue
-import threading
+from collections import deque
+from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import Consumer, KafkaException, Producer
 
@@ -22,23 +22,16 @@ def bill(orders):
     for order in orders:
         producer.produce("invoices", order.value(), order.key(), on_delivery=check_delivery)
     producer.flush()
-    for order in orders:
-        # This fails if the partition has moved. Its new owner repeats the order.
-        with contextlib.suppress(KafkaException):
-            consumer.store_offsets(order)
+    return orders
 
 
-def work():
-    while True:
-        bill(batches.get())
-
-
-batches = queue.Queue()
-worker = threading.Thread(target=work, daemon=True)
-worker.start()
+worker, jobs = ThreadPoolExecutor(1), deque()
 consumer.subscribe(["orders"])
-while worker.is_alive():
-    orders = [order for order in consumer.consume(100, timeout=0.1) if not order.error()]
-    if not orders:
-        continue
-    batches.put(orders)
+while True:
+    if orders := [order for order in consumer.consume(100, timeout=0.1) if not order.error()]:
+        jobs.append(worker.submit(bill, orders))
+    while jobs and jobs[0].done():
+        for order in jobs.popleft().result():
+            # This fails if the partition has moved. Its new owner repeats the order.
+            with contextlib.suppress(KafkaException):
+                consumer.store_offsets(order)

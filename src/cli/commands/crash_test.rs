@@ -141,9 +141,11 @@ async fn test(
     variables.push(environment::with_cluster_of_run(&spec.name));
     let mut options = args.verdict.options();
     // The rounds show whether these lose anything.
-    options
-        .allowed
-        .extend([FindingKind::EarlyCommit, FindingKind::Unacked]);
+    if !options.strict {
+        options
+            .allowed
+            .extend([FindingKind::EarlyCommit, FindingKind::Unacked]);
+    }
     let plan = CrashTestPlan {
         command: args.command.clone(),
         variables,
@@ -289,7 +291,7 @@ fn repeat(round: Option<Round>) -> String {
 fn failure(error: CrashTestError, output: &[String]) -> Failure {
     let hint = match error {
         CrashTestError::Control(error) => return error.into(),
-        CrashTestError::Feed(_) | CrashTestError::Check(_) => {
+        CrashTestError::Cluster(_) | CrashTestError::Check(_) => {
             return Failure::new(Exit::Inconclusive, "INCONCLUSIVE", error.to_string());
         }
         CrashTestError::OldOutputs(_) => "delete the outputs of earlier runs, and print no heading",

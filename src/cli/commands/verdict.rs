@@ -165,7 +165,17 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
         })
     });
     let crash_test = report.recording.crash_test.as_ref();
-    let rounds = crash_test.iter().flat_map(|test| &test.rounds).map(|result| json!({ "round": result.round.to_string(), "result": result.status.name(), "reason": result.status.reason(), "took_ms": millis(result.took) }));
+    let rounds = crash_test
+        .iter()
+        .flat_map(|test| &test.rounds)
+        .map(|result| {
+            json!({
+                "round": result.round.to_string(),
+                "result": result.status.name(),
+                "reason": result.status.reason(),
+                "took_ms": millis(result.took),
+            })
+        });
     json!({
         "verdict": report.conclusion().name(),
         "clients": report.clients.iter().filter(|client| client.is_active()).collect::<Vec<_>>(),
@@ -207,7 +217,11 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
             );
         }
     }
-    lines.push(style.dim(&format!("    {:<10} {}", "not seen", NOT_VISIBLE[0])));
+    lines.push(style.dim(&format!(
+        "    {:<10} {}",
+        "not seen",
+        NOT_VISIBLE[usize::from(!report.rules.is_empty())]
+    )));
     let word = match report.conclusion() {
         Conclusion::Pass => style.green("PASS"),
         Conclusion::Fail => style.red("FAIL"),

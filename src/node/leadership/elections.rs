@@ -23,6 +23,7 @@ use super::campaign::{Campaign, LastLeader, VoterView};
 use super::gossip::{GossipMessage, LogEnds};
 use crate::model::{GroupId, NodeId};
 use crate::node::link::PeerTable;
+use crate::node::planted_bugs;
 use crate::node::raft::{FIRST_COMMIT_TIMEOUT, RaftGroup, RaftGroups};
 
 /// Limit for the groups in which this node campaigns at the same time, in addition to the metadata
@@ -114,7 +115,8 @@ fn pause_after(round: Duration) -> Duration {
 }
 
 struct ElectionTask {
-    /// The setting `election.delay.ms`.
+    /// The setting `election.delay.ms`. It applies to partitions only: without a metadata leader all nodes would be
+    /// fenced, whereas the brokers of Apache Kafka go on.
     delay: Duration,
     gossip: GossipSender,
     groups: RaftGroups,
@@ -174,7 +176,11 @@ impl ElectionTask {
                 continue;
             }
             let confirmed_term = self.confirmed_term(&group);
-            let delay = self.delay;
+            let delay = planted_bugs::election_delay(if id.is_metadata() {
+                Duration::ZERO
+            } else {
+                self.delay
+            });
             let campaign = self.campaign(id, now);
             campaign.delay(now, &view, delay);
             campaign.start_exchange(now, &view);

@@ -288,8 +288,17 @@ impl TopicReader {
 
     /// Connects to a coordinator. Fails if none is known, or it does not answer.
     pub async fn coordinator(&self, of: CoordinatorOf, key: &str) -> Result<Admin, Unmet> {
+        Ok(Admin::connect(self.coordinator_address(of, key).await?, self.timeout).await?)
+    }
+
+    /// Fails if no node answers, or the coordinator is not known.
+    pub async fn coordinator_address(
+        &self,
+        of: CoordinatorOf,
+        key: &str,
+    ) -> Result<SocketAddr, Unmet> {
         let (broker, _) = bootstrap::any(&self.brokers, self.timeout).await?;
-        Ok(Admin::connect(broker.find_coordinator(of, key).await?.addr, self.timeout).await?)
+        Ok(broker.find_coordinator(of, key).await?.addr)
     }
 
     fn leader_address(

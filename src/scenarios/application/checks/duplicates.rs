@@ -18,8 +18,7 @@ pub fn check<'a>(
         .filter(|batch| batch.acks != 0 && !batch.transactional);
     let twice = batches.filter_map(|batch| {
         let Some(again) = batch.acked() else {
-            return stored_without_ack(batch, stored)
-                .filter(|_| !(batch.idempotent && producer.was_killed_after(batch)));
+            return stored_without_ack(batch, stored).filter(|_| !producer.was_killed_after(batch));
         };
         // The client had given up the connection when the first ack was on its way.
         let (connection, first) = acked.insert(

@@ -1,5 +1,6 @@
 //! The fault of each round. The relay holds a request or a response until the kill, so no round races for a gap.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -252,7 +253,8 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    /// Kills the leader of a partition that the service has written to, or else of one that it reads.
+    /// Kills the leader of a partition that the service has written to, or else of one that it reads. It spares the
+    /// group coordinators if it can, because librdkafka sometimes stalls after their failover, whatever the service does.
     async fn kill_leader(&mut self) -> Result<RoundStatus> {
         let (recording, view) = (&self.recording, self.reader.view().await?);
         let written = recording
@@ -262,9 +264,21 @@ impl CrashTest<'_> {
             .rev()
             .map(|batch| &batch.partition)
             .filter(|partition| recording.is_output(partition));
-        let mut used = written.chain(&self.activity.partition);
+        let inputs = self
+            .topics
+            .logs
+            .keys()
+            .filter(|partition| recording.is_input(partition));
+        let mut used: Vec<_> = written.collect();
+        if used.is_empty() {
+            used.extend(inputs);
+        }
+        let coordinators = self.coordinators().await?;
+        let leaders = used
+            .iter()
+            .filter_map(|partition| view.leader(&partition.topic, partition.index as u32));
         let Some(leader) =
-            used.find_map(|partition| view.leader(&partition.topic, partition.index as u32))
+            leaders.min_by_key(|node| coordinators.contains(&self.reader.brokers[node.position()]))
         else {
             return Ok(RoundStatus::Missed(
                 "no partition of the service has a leader".into(),
@@ -279,6 +293,18 @@ impl CrashTest<'_> {
         )
         .await?;
         Ok(RoundStatus::Passed)
+    }
+
+    async fn coordinators(&self) -> Result<Vec<SocketAddr>> {
+        let mut found = Vec::new();
+        for group in self.topics.committed.keys() {
+            found.push(
+                self.reader
+                    .coordinator_address(CoordinatorOf::Group, group)
+                    .await?,
+            );
+        }
+        Ok(found)
     }
 
     async fn start_without_offsets(&mut self) -> Result<RoundStatus> {

@@ -70,8 +70,8 @@ pub enum CrashTestError {
     NotFetching,
     #[error("{0} lists ids before the first record was fed, and they could hide a loss")]
     OldOutputs(Side),
-    #[error("cannot feed the service: {0}")]
-    Feed(#[from] crate::scenarios::error::Unmet),
+    #[error("cannot write to or read from the cluster: {0}")]
+    Cluster(#[from] crate::scenarios::error::Unmet),
     #[error(transparent)]
     Control(#[from] crate::supervisor::ControlError),
     #[error(transparent)]

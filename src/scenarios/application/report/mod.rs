@@ -23,9 +23,10 @@ const AT_ONCE: Duration = Duration::from_millis(1);
 const STUCK_ADVICE: &str =
     "does the service retry one record for ever, or has an error ended its poll loop?";
 
-/// What a verdict cannot contain.
-pub const NOT_VISIBLE: [&str; 5] = [
+/// What a verdict cannot contain. A terminal shows the first one without a rule, and the second one with a rule.
+pub const NOT_VISIBLE: [&str; 6] = [
     "records that expired in a client's buffer before they were sent; only --expect finds those",
+    "whether the content of an output is right: a rule compares only ids",
     "whether a fetched record was processed: consumed means fetched",
     "whether the application reported a failed send or an aborted transaction to its caller",
     "the loss of a record if another one in its topic has the same key and value",

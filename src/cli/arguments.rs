@@ -193,12 +193,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_well_formed() {
+    fn the_argument_definitions_pass_the_consistency_checks_of_clap() {
         Arguments::command().debug_assert();
     }
 
     #[test]
-    fn every_help_has_an_example_and_every_long_help_the_exit_codes() {
+    fn every_commands_help_has_an_example_and_its_long_help_lists_the_exit_codes() {
         let mut root = Arguments::command();
         root.build();
         for command in root.get_subcommands_mut() {

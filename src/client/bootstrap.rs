@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broker_without_a_controller_is_chosen_only_as_a_fallback() {
+    async fn bootstrap_prefers_a_broker_that_knows_the_controller() {
         let cut_off = FakeCluster::start(1).await;
         cut_off.forget_controller();
         let healthy = FakeCluster::start(1).await;

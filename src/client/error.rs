@@ -56,7 +56,7 @@ impl ClientError {
         Self::Malformed { addr, why }
     }
 
-    /// The error for a request that cannot be encoded, so that a retry does not help.
+    /// Builds the non-retriable error for a request that cannot be encoded.
     pub fn unsendable(why: impl fmt::Display) -> Self {
         let why = why.to_string().into();
         Self::Unsendable { why }

@@ -134,17 +134,17 @@ impl FakeCluster {
             .extend(codes);
     }
 
-    /// Number of error codes from `refuse_offsets` that no ListOffsets response has returned yet.
+    /// Returns how many injected ListOffsets errors are still queued for the partition. `refuse_offsets` queues them.
     pub fn refused_offsets(&self, topic: &str, partition: usize) -> usize {
         self.state().topics[topic][partition].unplaced.len()
     }
 
-    /// InitProducerId returns COORDINATOR_NOT_AVAILABLE from now on.
+    /// Makes the fake brokers respond to all further InitProducerId requests with COORDINATOR_NOT_AVAILABLE.
     pub fn withhold_identities(&self) {
         self.state().without_identities = true;
     }
 
-    /// Metadata responses name no controller from now on.
+    /// Makes all later Metadata responses report that there is no controller.
     pub fn forget_controller(&self) {
         self.state().without_controller = true;
     }
@@ -167,7 +167,7 @@ impl FakeCluster {
         self.brokers.remove(&broker).unwrap().shutdown().await;
     }
 
-    /// The broker stops reading requests; its sockets stay open.
+    /// Simulates a hung broker: it stops reading requests, but keeps its sockets open.
     pub fn mute(&self, broker: i32) {
         self.muted.lock().unwrap().push(broker);
     }

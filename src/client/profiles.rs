@@ -27,7 +27,8 @@ pub struct BrokerProfile {
 }
 
 impl BrokerProfile {
-    /// Sets the profile for all later connections of this process to `addr`.
+    /// Applies this profile (API version limits and an identity check) to every connection that this process opens to
+    /// the broker at `addr` from now on.
     pub fn register(self, addr: SocketAddr) {
         let mut profiles = PROFILES.write().unwrap_or_else(PoisonError::into_inner);
         profiles.insert(addr, self);
@@ -50,7 +51,8 @@ pub trait ResponseObserver: std::fmt::Debug + Send + Sync {
     );
 }
 
-/// Sets the observer for all later connections of this process to `addr`. Replaces an earlier one.
+/// Registers `observer` to inspect the responses on every connection that this process opens to `addr` from now on.
+/// Replaces any earlier observer for `addr`.
 pub fn set_observer(addr: SocketAddr, observer: Arc<dyn ResponseObserver>) {
     let mut observers = OBSERVERS.write().unwrap_or_else(PoisonError::into_inner);
     observers.insert(addr, observer);

@@ -65,7 +65,8 @@ impl TransactionalProducer {
             .with_group_id(group_id(group))
     }
 
-    /// Adds the transactional id to a request, and picks the version for this transaction protocol.
+    /// Prepares a Produce request for a transaction: adds the transactional id, and picks the API version that matches
+    /// this producer's transaction protocol.
     pub fn produce(&self, request: ProduceRequest) -> InVersion<ProduceRequest> {
         self.versioned(request.with_transactional_id(Some(self.id.clone())), 12)
     }

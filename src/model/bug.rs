@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_bug_name_round_trips() {
+    fn the_name_of_every_planted_bug_parses_back_to_that_bug() {
         for bug in Bug::value_variants() {
             assert_eq!(Bug::named(&bug.name()), Some(*bug));
         }

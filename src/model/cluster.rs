@@ -147,7 +147,8 @@ pub struct ClientListener {
 }
 
 impl ClientListener {
-    /// A listener for client relays that binds and advertises `address`. It has no ports yet.
+    /// Creates the listener settings for the proxies that Kafka clients connect to. The proxies bind and advertise
+    /// `address`. No ports are assigned yet.
     pub fn on(address: Ipv4Addr) -> Self {
         Self {
             address,
@@ -157,7 +158,8 @@ impl ClientListener {
         }
     }
 
-    /// The bootstrap servers of the relays, as `HOST:PORT,HOST:PORT`.
+    /// Returns the bootstrap servers for clients of this listener, as `HOST:PORT,HOST:PORT`. Each address belongs to a
+    /// proxy in front of a broker.
     pub fn bootstrap(&self) -> String {
         let addresses = self
             .ports
@@ -168,7 +170,8 @@ impl ClientListener {
 }
 
 impl ClusterSpec {
-    /// The bootstrap servers for clients: the relays if there are any, otherwise the nodes.
+    /// Returns the `bootstrap.servers` value for clients. It lists the fault-injecting proxies in front of the nodes if
+    /// the cluster has them, and otherwise the nodes themselves.
     pub fn bootstrap(&self) -> String {
         let relays = self.client_links.as_ref();
         relays.map_or_else(|| self.ports.bootstrap(), ClientListener::bootstrap)
@@ -182,7 +185,8 @@ impl ClusterSpec {
         })
     }
 
-    /// The port that a node has in the responses of the nodes.
+    /// Returns the port that brokers list for `node` in Metadata responses. If clients may bypass the proxies in front
+    /// of the nodes, this is the node's own Kafka port.
     pub fn port_in_metadata(&self, node: NodeId) -> u16 {
         match &self.client_links {
             Some(relays) if relays.can_be_bypassed => self.ports.of(node).kafka,

@@ -114,7 +114,7 @@ impl GroupId {
         self.topic.0.is_nil()
     }
 
-    /// The format in messages and files: 16 bytes of topic id, 4 bytes of partition, big-endian.
+    /// Encodes the id for messages and files: 16 bytes of topic id, then the partition as 4 big-endian bytes.
     pub fn to_bytes(self) -> [u8; Self::LEN] {
         let mut bytes = [0; Self::LEN];
         bytes[..16].copy_from_slice(self.topic.0.as_bytes());
@@ -162,7 +162,8 @@ impl MemberId {
         NodeId(self.0 & ((1 << NODE_BITS) - 1))
     }
 
-    /// The metadata log index at which the node got the replica; 0 for an initial replica.
+    /// Returns the index of the metadata log entry that assigned this replica to its node, or 0 for a replica of the
+    /// initial assignment.
     pub fn joined_at(self) -> u64 {
         self.0 >> NODE_BITS
     }

@@ -80,7 +80,7 @@ impl Invariant {
         Self::Expectations,
     ];
 
-    /// The name in files and JSON.
+    /// Returns the name that identifies this invariant in saved files and JSON output.
     pub fn name(self) -> &'static str {
         match self {
             Self::AckedIsDurable => "acked-is-durable",

@@ -93,8 +93,9 @@ impl Settings {
         Self::parse_for(&Engine::Own, words)
     }
 
-    /// Parses `KEY=VALUE` words for `engine`. For our own nodes, fails as [`Self::parse`] does. For an external engine,
-    /// fails only if the first word has no `=` or the engine takes no settings.
+    /// Parses `KEY=VALUE` settings for the broker implementation `engine`. For the built-in broker, fails as
+    /// [`Self::parse`] does. For an external broker, fails only if the first word has no `=` or the broker accepts no
+    /// settings.
     pub fn parse_for<'a>(
         engine: &Engine,
         words: impl IntoIterator<Item = &'a str>,
@@ -378,7 +379,7 @@ mod tests {
 
     #[cfg(not(feature = "planted-bugs"))]
     #[test]
-    fn a_build_without_planted_bugs_rejects_the_bug_setting() {
+    fn a_normal_build_rejects_the_setting_that_injects_a_deliberate_bug() {
         let words = Settings::parse(["bug=ack-at-append"]).unwrap_err();
         assert!(matches!(words, SettingError::Unknown { .. }), "{words}");
     }

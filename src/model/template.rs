@@ -66,8 +66,8 @@ impl Template {
         found.filter_map(|found| Some(found.name("name")?.as_str()))
     }
 
-    /// Checks that all placeholders are in `known`. Fails at the first other one, with its line number in `file`, the
-    /// text that this template was parsed from.
+    /// Checks that the template uses only placeholders from `known`. The error names the first unknown placeholder and
+    /// its line in `file`, which is the text that the template was parsed from.
     pub fn check(&self, file: &str, known: &[&str]) -> Result<(), LineError> {
         let Some(name) = self.placeholders().find(|name| !known.contains(name)) else {
             return Ok(());

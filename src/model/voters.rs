@@ -27,7 +27,8 @@ impl Voters {
         }
     }
 
-    /// `nodes` as the voters of a single Raft configuration (no joint consensus), with the preferred leader first.
+    /// Creates the voter set of a Raft group that is not in joint consensus. The first of `nodes` is the preferred
+    /// leader.
     pub fn uniform(nodes: &[NodeId]) -> Self {
         Self::new(nodes, vec![nodes.to_vec()])
     }

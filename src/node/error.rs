@@ -19,7 +19,7 @@ impl FatalError {
         }
     }
 
-    /// A [`Self::precondition`] error with the message `{what}: {error}`.
+    /// Wraps an I/O error with the message `{what}: {error}`. The node exits with [`NodeExit::Precondition`].
     pub fn io(what: &str, error: &std::io::Error) -> Self {
         Self {
             exit: NodeExit::Precondition,

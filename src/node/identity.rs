@@ -48,8 +48,8 @@ struct IndexFile {
 }
 
 impl StoredIndex {
-    /// Reads the index from the file `name` in `dir`, or from its backup copy; 0 if neither exists. Fails if a file is
-    /// unreadable or neither is intact.
+    /// Loads a saved metadata log index from the file `name` in `dir`, or from its backup copy. The index is 0 if
+    /// neither file exists. Fails if a file is unreadable or neither is intact.
     pub fn read(dir: &Path, name: &'static str) -> Result<Self, FatalError> {
         let stored: Option<IndexFile> = read_sealed(dir, name)?;
         Ok(Self {
@@ -59,12 +59,13 @@ impl StoredIndex {
         })
     }
 
-    /// The stored index, from memory; 0 if none was ever stored.
+    /// Returns the metadata log index that was last stored, without reading the file. Returns 0 if none was ever
+    /// stored.
     pub fn get(&self) -> u64 {
         self.index.load(Ordering::Acquire)
     }
 
-    /// Stores the index durably. Fails if its files cannot be written or synced.
+    /// Writes the metadata log index `index` to disk durably. Fails if a write or sync fails.
     pub async fn set(&self, index: u64) -> std::io::Result<()> {
         let (dir, name) = (self.dir.clone(), self.name);
         tokio::task::spawn_blocking(move || write_sealed(&dir, name, &IndexFile { index }))
@@ -245,7 +246,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_of_another_cluster_is_rejected_with_both_ids() {
+    async fn a_node_rejects_a_data_directory_with_a_different_cluster_id() {
         let dir = tempfile::tempdir().unwrap();
         let (one, other) = (ClusterId::random(), ClusterId::random());
         drop(lock_data_dir(&spec(dir.path(), 1, one)).await.unwrap());
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stored_index_survives_the_damage_of_one_copy() {
+    async fn a_saved_metadata_log_index_is_read_from_its_backup_if_its_file_is_damaged() {
         let dir = tempfile::tempdir().unwrap();
         let meta = StoredIndex::read(dir.path(), DISK_LOSS).unwrap();
         assert_eq!(meta.get(), 0);

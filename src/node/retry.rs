@@ -48,7 +48,8 @@ impl Retry {
         );
     }
 
-    /// Records a failed attempt with its group and cause, or ends the retry if `failure` is `None`.
+    /// Records the result of one attempt at the operation `what`, such as "compact the log". `failure` holds the
+    /// affected Raft group and the cause. `None` means success and ends the retries.
     pub fn record_attempt(&mut self, what: &'static str, failure: Option<(GroupId, impl Display)>) {
         match failure {
             Some((group, why)) => self.record_failure(what, group, why),
@@ -56,7 +57,7 @@ impl Retry {
         }
     }
 
-    /// Removes this operation from the list of failing ones.
+    /// Marks the retried operation as finished: removes it from the node's list of currently failing operations.
     pub fn end(&mut self) {
         if let Some(id) = self.0.take() {
             failing().remove(&id);

@@ -74,9 +74,11 @@ impl PortLease {
         &self.plan
     }
 
-    /// Reserves and returns a relay port on `ip` for each node. It has the number of the node's Kafka port, except on
-    /// 127.0.0.1, where the kernel chooses one, and on 0.0.0.0, which includes the node's own address and so needs an
-    /// offset. Fails if a port is taken or `ip` is not a local address.
+    /// Reserves a port on `ip` for each node's Kafka proxy (relay), and returns the ports. Fails if a port is taken or
+    /// `ip` is not a local address.
+    ///
+    /// A proxy normally uses the same port number as its node. On two addresses that would collide with the node: on
+    /// 127.0.0.1 the kernel chooses the port, and on 0.0.0.0 a fixed offset is added.
     pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
         let ports = self.plan.0.iter().map(|node| {
             let wanted = match ip {
@@ -91,9 +93,9 @@ impl PortLease {
         ports.collect()
     }
 
-    /// Lets another engine bind the ports. Java and most other servers set SO_REUSEADDR but not SO_REUSEPORT,
-    /// so their bind succeeds only if the reservation has SO_REUSEADDR, too. Fails if the socket option
-    /// cannot be set.
+    /// Sets SO_REUSEADDR on the sockets that reserve the ports, so that an external broker can bind them. This is
+    /// needed because Java and most other servers set SO_REUSEADDR but not SO_REUSEPORT. Fails if the option cannot be
+    /// set.
     pub fn allow_reuse(&self) -> io::Result<()> {
         let sockets = self.reserved.iter().flat_map(|port| &port.sockets);
         sockets

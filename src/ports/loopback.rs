@@ -67,7 +67,8 @@ pub fn families() -> &'static [Family] {
     }
 }
 
-/// The families that a service binds. Raft connections between nodes use only IPv4.
+/// Returns the IP address families on which `service` listens. Connections between nodes use only IPv4. All other
+/// services use every `available` family.
 pub fn families_of(service: Service, available: &[Family]) -> &[Family] {
     match service {
         Service::Raft | Service::Replication => &[Family::V4],

@@ -71,7 +71,8 @@ impl PortLayout {
         Some(*self.engine.file()?.fixed_ports.get(&service)?.get_ref())
     }
 
-    /// Whether the plan uses a port of a stopped cluster. Ignores ports that the engine hardcodes.
+    /// Returns whether `plan` uses a port that should be avoided because it belongs to a stopped cluster. Ignores ports
+    /// that the broker implementation hardcodes.
     pub fn has_avoided_port(&self, plan: &PortPlan) -> bool {
         let mut ports = plan.0.iter().flat_map(NodePorts::services);
         ports.any(|(service, port)| self.fixed(service).is_none() && self.avoided.contains(&port))
@@ -103,9 +104,10 @@ impl PortLayout {
     }
 }
 
-/// The plan of `nodes` nodes from port `base`: node i has its Kafka port at base + 100·(i-1), then the other
-/// services, in the order of [`Service::ALL`]. Fails on an invalid node count, a base that is 0 or too high,
-/// or a port that two services would share.
+/// Assigns ports to a cluster of `nodes` nodes. Node i gets the Kafka port `base` + 100·(i-1). The ports of its other
+/// services follow in the order of [`Service::ALL`].
+///
+/// Fails on an invalid node count, a base that is 0 or too high, or a port that two services would share.
 pub fn plan(nodes: usize, base: u16, layout: &PortLayout) -> Result<PortPlan, PlanError> {
     let highest_base = highest_base(nodes)?;
     if base == 0 {
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hundred_nodes_fit_without_a_collision() {
+    fn a_hundred_nodes_all_get_distinct_ports() {
         let plan = plan(100, PORT_BASE, &SearchPortUse::On.into()).unwrap();
         let ports: BTreeSet<u16> = plan
             .0

@@ -41,7 +41,7 @@ fn taken(result: Result<PortLease, LeaseError>) -> PortTaken {
 }
 
 #[test]
-fn a_leased_port_refuses_connections_until_its_node_listens() {
+fn a_reserved_port_refuses_connections_before_its_node_listens() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
     let ports = lease.plan().of(NodeId(1));
@@ -54,7 +54,7 @@ fn a_leased_port_refuses_connections_until_its_node_listens() {
 }
 
 #[tokio::test]
-async fn a_port_stays_leased_after_its_node_exits() {
+async fn a_port_stays_reserved_for_the_cluster_after_its_node_exits() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
     let port = lease.plan().of(NodeId(1)).kafka;
@@ -92,7 +92,7 @@ async fn connections_in_time_wait_do_not_block_the_next_lease() {
 }
 
 #[tokio::test]
-async fn time_wait_connections_of_another_server_do_not_block_a_lease() {
+async fn a_port_can_be_reserved_while_old_connections_on_it_are_in_time_wait() {
     let (_place, locks) = locks();
     let first = random(&locks, 1);
     let plan = first.plan().clone();
@@ -109,7 +109,7 @@ async fn time_wait_connections_of_another_server_do_not_block_a_lease() {
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
-fn a_reservation_blocks_launchers_with_another_lock_directory() {
+fn a_reserved_port_cannot_be_reserved_again_through_a_different_lock_directory() {
     let (_place, mine) = locks();
     let (_elsewhere, theirs) = locks();
     let lease = random(&mine, 1);
@@ -118,7 +118,7 @@ fn a_reservation_blocks_launchers_with_another_lock_directory() {
 }
 
 #[test]
-fn a_listener_on_only_one_address_family_is_detected_and_reported() {
+fn a_port_counts_as_taken_even_if_it_is_bound_only_on_ipv4_or_only_on_ipv6() {
     for family in families() {
         let (_place, locks) = locks();
         let lease = random(&locks, 1);
@@ -137,7 +137,7 @@ fn a_listener_on_only_one_address_family_is_detected_and_reported() {
 }
 
 #[test]
-fn the_peer_link_needs_ipv4_only() {
+fn a_raft_port_can_be_reserved_even_if_it_is_in_use_on_ipv6() {
     if families().len() < 2 {
         return;
     }
@@ -150,7 +150,7 @@ fn the_peer_link_needs_ipv4_only() {
 }
 
 #[test]
-fn a_failed_lease_releases_its_ports() {
+fn a_port_reservation_that_fails_on_one_port_releases_the_others() {
     let (_place, locks) = locks();
     let lease = random(&locks, 2);
     let plan = lease.plan().clone();
@@ -206,7 +206,7 @@ fn acquire_fails_if_the_requested_base_port_is_taken() {
 }
 
 #[test]
-fn find_taken_reports_every_taken_port_and_leases_none() {
+fn checking_for_port_conflicts_reports_every_port_in_use_and_reserves_none() {
     let (_place, locks) = locks();
     let lease = random(&locks, 2);
     let plan = lease.plan().clone();
@@ -221,7 +221,7 @@ fn find_taken_reports_every_taken_port_and_leases_none() {
 }
 
 #[test]
-fn a_hundred_nodes_lease_without_a_collision() {
+fn ports_reserved_for_a_hundred_nodes_are_all_distinct() {
     let (_place, locks) = locks();
     let lease = random(&locks, 100);
     assert_eq!(numbers(lease.plan()).len(), 400);

@@ -108,7 +108,8 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// Measures the disk and creates the topic. Fails if the topic or the producer cannot be set up.
+    /// Prepares a benchmark: measures the disk's sync latency, and creates a topic and a producer. Fails if either
+    /// cannot be created.
     pub async fn prepare(plan: BenchPlan) -> Result<Self, BenchError> {
         let load_average = crate::platform::load_average();
         let sync_times = measure_disk(plan.disk.clone()).await;
@@ -141,8 +142,10 @@ impl Bench {
         })
     }
 
-    /// Sends all records. If the returned future is dropped early, only [`Bench::clean_up`] may be called
-    /// afterwards. Fails if the warm-up fails, or the producer rejects a record.
+    /// Runs the benchmark: produces the planned records and returns the measurements. Fails if the warm-up fails, or
+    /// the producer rejects a record.
+    ///
+    /// If the future is dropped early, only [`Bench::clean_up`] may be called afterward.
     pub async fn run(
         &mut self,
         mut progress: impl FnMut(Progress),
@@ -441,7 +444,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_records_are_acked_and_queued_records_are_batched() {
+    async fn the_benchmark_sends_records_in_batches_and_reports_all_of_them_as_acked() {
         let (_, report) = run(90, BatchingMode::Together).await;
         assert_eq!((report.messages, report.bytes), (1000, 100_000));
         assert_eq!((report.failed_attempts, report.given_up), (0, 0));
@@ -452,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn latency_percentiles_are_computed_per_record() {
+    fn latency_percentiles_weight_each_batch_by_its_record_count() {
         let mut run = BenchRun::start(&plan(1, BatchingMode::Together, &[], Path::new("")));
         for (records, millis) in [(90, 20), (9, 300), (1, 5000)] {
             let range = RecordRange {
@@ -477,7 +480,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_single_record_in_flight_rotates_through_all_partitions() {
+    async fn the_benchmark_sends_one_record_per_batch_if_only_one_may_be_in_flight() {
         let (cluster, report) = run(1, BatchingMode::Together).await;
         assert_eq!(report.messages, 1000);
         assert!(cluster.batches().iter().all(|records| *records == 1));

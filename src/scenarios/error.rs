@@ -82,8 +82,8 @@ macro_rules! unmet {
 }
 pub(crate) use unmet;
 
-/// Polls `look` until it returns `Ok`. After `within`, returns [`ScenarioError::TimedOut`] with the
-/// last error of `look`.
+/// Calls `look` repeatedly until it returns `Ok`. If that takes longer than `within`, returns
+/// [`ScenarioError::TimedOut`] with the last error. `what` describes the awaited condition for the error message.
 pub async fn until<T>(
     what: &str,
     within: Duration,
@@ -103,7 +103,8 @@ pub async fn until<T>(
     }
 }
 
-/// [`until`] for a check that does not need to be async.
+/// Polls `look` until it returns `Ok`, like [`until`] but with a synchronous closure. Fails after `within`; `what`
+/// names the condition in the error.
 pub async fn until_now<T>(
     what: &str,
     within: Duration,
@@ -117,7 +118,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_timeout_reports_the_last_status() {
+    async fn a_wait_that_times_out_reports_why_its_condition_last_failed() {
         let within = Duration::from_millis(10);
         let waited = until_now("a leader is named", within, || {
             Err::<(), _>(unmet!("no leader"))

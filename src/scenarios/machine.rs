@@ -21,8 +21,8 @@ pub fn sync_p50(dir: &Path) -> io::Result<Duration> {
     Ok(median(times).expect("one sample is always taken"))
 }
 
-/// Times of consecutive 4 KiB overwrites with fdatasync. Blocks for up to 0.3 s. Fails if `dir` cannot be
-/// written.
+/// Measures disk sync latency in `dir`: repeatedly overwrites 4 KiB and calls fdatasync, and returns the duration of
+/// each repetition. Blocks for up to 0.3 s. Fails if `dir` cannot be written.
 pub fn sync_times(dir: &Path) -> io::Result<Vec<Duration>> {
     let file = unnamed_file(dir)?;
     file.write_all_at(&BLOCK, 0)?;

@@ -32,7 +32,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which the kernel refuses a connection to a closed port, also on a busy machine.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Sends Metadata requests to a node until it lists `required` brokers.
+/// Polls a node with Metadata requests until a response lists at least `required` brokers. Reports the broker counts
+/// and errors to `events`.
 pub async fn brokers(
     process_id: NodeProcessId,
     ports: NodePorts,
@@ -99,8 +100,8 @@ pub async fn metadata_within(
     admin::metadata(loopback(port), Some(topics), within).await
 }
 
-/// Queries the running nodes and adds their [`NodePartitionStats`], retries, data losses and leaderless partitions to
-/// `status`. Skips nodes that do not respond in time.
+/// Completes `status` with what only the running nodes know: their [`NodePartitionStats`], the operations that they are
+/// retrying, data losses and leaderless partitions. Skips nodes that do not respond in time.
 pub async fn fill_in(status: &mut ClusterStatus) {
     let answers = node_statuses(status).await;
     for answer in &answers {
@@ -117,7 +118,7 @@ pub async fn fill_in(status: &mut ClusterStatus) {
     status.leaderless_partitions = leaderless(&brokers, None, STATUS_TIMEOUT).await;
 }
 
-/// What the running nodes report, except those that do not answer in time.
+/// Requests the status of all running nodes concurrently. Omits nodes that are paused or do not respond in time.
 pub async fn node_statuses(status: &ClusterStatus) -> Vec<NodeStatus> {
     let running = status.nodes.iter();
     let running = running.filter(|node| node.pid.is_some() && node.state != NodeState::Paused);
@@ -159,10 +160,11 @@ pub fn is_listening(port: u16) -> bool {
     }
 }
 
-/// Waits until the Kafka ports that `exited` returns are closed. Fails after [`CLOSE_TIMEOUT`].
+/// Waits until the Kafka ports of exited nodes are closed. `exited` lists those nodes with their ports. Fails after
+/// [`CLOSE_TIMEOUT`].
 ///
-/// A broker of another engine can outlive the command that started it. In a container, for example, it does not get
-/// the signals sent to that command.
+/// An external broker can outlive the command that started it. In a container, for example, the broker does not get the
+/// signals sent to that command.
 pub async fn wait_until_ports_close(
     cluster: &str,
     exited: impl Fn() -> BTreeMap<NodeId, u16>,
@@ -179,7 +181,8 @@ pub async fn wait_until_ports_close(
     Ok(())
 }
 
-/// The error for a broker that does not get the signals sent to its command.
+/// Builds the error for a broker that has detached from the process that launched it, so that signals do not reach the
+/// broker.
 pub fn detached_broker(cluster: &str, message: String) -> ControlError {
     ControlError::new(ControlErrorCode::Precondition, message)
         .with_problem(cluster, Problem::DetachedBroker)

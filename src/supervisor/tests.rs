@@ -118,7 +118,7 @@ fn all_gone(events: &[ClusterEvent]) -> bool {
 }
 
 #[tokio::test]
-async fn a_node_exit_during_startup_reports_its_log_and_stops_the_other_nodes() {
+async fn the_supervisor_aborts_startup_and_reports_the_nodes_log_if_a_node_exits() {
     let stage = Stage::new();
     let request = stage.request(AwaitedNodes::All, Duration::from_secs(20));
     let (ended, events) = stage.play(DYING, request).await;
@@ -159,7 +159,7 @@ async fn a_startup_timeout_reports_what_each_node_waited_for() {
 }
 
 #[tokio::test]
-async fn commands_reach_a_running_supervisor_and_down_ends_it() {
+async fn a_running_supervisor_executes_the_pause_resume_kill_and_down_commands() {
     let stage = Stage::new();
     let request = stage.request(AwaitedNodes::None, Duration::from_secs(20));
     let user_dirs = stage.user_dirs();
@@ -218,7 +218,7 @@ async fn a_node_that_does_not_stop_is_killed_after_the_grace_period() {
 }
 
 #[tokio::test]
-async fn a_second_stop_request_signals_a_supervisor_that_has_not_exited() {
+async fn a_second_stop_request_sends_a_signal_to_a_supervisor_that_ignored_the_first() {
     let stage = Stage::new();
     let spawner = Spawner::of(stage.program(IGNORES_CLOSED_STDIN));
     let request = stage.request(AwaitedNodes::None, Duration::from_secs(20));

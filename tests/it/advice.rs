@@ -47,7 +47,7 @@ fn errors_distinguish_down_nodes_from_a_stopped_cluster() {
 }
 
 #[test]
-fn up_explains_how_to_apply_options_that_the_running_cluster_ignores() {
+fn the_up_command_explains_how_to_apply_new_options_to_an_already_running_cluster() {
     let user = User::new();
     user.up(&[]);
     let wish = ["up", "-d", "--set", "num.partitions=7", "--direct"];
@@ -71,7 +71,7 @@ fn up_explains_how_to_apply_options_that_the_running_cluster_ignores() {
 }
 
 #[test]
-fn a_port_conflict_of_a_stored_cluster_gets_a_hint() {
+fn restarting_a_cluster_whose_port_is_taken_fails_with_a_hint() {
     let user = User::new();
     let up = user.up(&["--nodes", "1"]);
     let base = up["nodes"][0]["ports"]["kafka"].to_string();
@@ -112,7 +112,7 @@ fn a_dry_run_checks_the_ports_and_starts_no_cluster() {
 }
 
 #[test]
-fn a_dead_node_is_reported_with_its_exit_and_a_hint() {
+fn the_status_command_shows_how_a_node_died_and_how_to_restart_it() {
     let user = User::new();
     let up = user.up(&[]);
     let pid = i32::try_from(up["nodes"][1]["pid"].as_i64().unwrap()).unwrap();
@@ -146,7 +146,7 @@ fn a_dead_node_is_reported_with_its_exit_and_a_hint() {
 }
 
 #[test]
-fn watch_without_a_terminal_prints_the_status_once_and_a_line_per_change() {
+fn piped_status_watch_prints_the_full_status_once_and_then_one_line_per_change() {
     let user = User::new();
     user.up(&[]);
     let mut watch = user.spawn(&["status", "-w"]);
@@ -165,7 +165,7 @@ fn watch_without_a_terminal_prints_the_status_once_and_a_line_per_change() {
 }
 
 #[test]
-fn messages_too_large_for_one_batch_are_sent_separately() {
+fn the_produce_command_splits_messages_into_batches_that_fit_max_message_bytes() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let limit = ["--config", "max.message.bytes=1000"];
@@ -189,7 +189,7 @@ fn messages_too_large_for_one_batch_are_sent_separately() {
 }
 
 #[test]
-fn lines_before_an_oversized_line_are_still_produced() {
+fn the_produce_command_delivers_the_input_lines_that_precede_an_oversized_line() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["topic", "create", "lines", "--partitions", "3"]);
@@ -229,7 +229,7 @@ fn an_unwritable_report_path_is_rejected_before_any_scenario_runs() {
 }
 
 #[test]
-fn the_only_running_cluster_is_the_default_unless_dev_exists() {
+fn commands_default_to_the_only_running_cluster_unless_a_cluster_named_dev_exists() {
     let user = User::new();
     user.up(&["--cluster", "orders"]);
     let said = |words: &[&str]| {
@@ -272,7 +272,7 @@ fn a_mistyped_topic_gets_a_suggestion() {
 }
 
 #[test]
-fn doctor_finds_an_orphaned_supervisor_log_and_its_hint_removes_it() {
+fn the_doctor_command_suggests_a_command_that_removes_a_leftover_supervisor_log() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let logs = user.path("data/chronik-dev/supervisors");

@@ -46,7 +46,7 @@ fn the_verdict_is_unknown_if_no_requested_fault_took_effect() {
 }
 
 #[test]
-fn run_exits_with_the_code_of_a_failed_command_or_else_of_the_verdict() {
+fn the_run_command_exits_with_the_verdict_code_unless_its_child_process_fails() {
     let user = User::new();
     let code = |script: &str| run(&user, "--expect a.id->b.of", script).0;
     let input = r#"$0 topic create a; echo '{"id":1}' | $0 produce a"#;
@@ -70,7 +70,7 @@ fn run_exits_with_the_code_of_a_failed_command_or_else_of_the_verdict() {
 }
 
 #[test]
-fn faults_run_in_sequence_and_app_kill_also_kills_child_processes() {
+fn faults_are_injected_into_an_application_test_one_at_a_time() {
     let user = User::new();
     let script = "test -e child && exit; sleep 120 & echo $! > child; $0 topic create a
         for n in $(seq 2400); do echo $n; sleep 0.05; done | $0 produce a";
@@ -116,7 +116,7 @@ fn the_election_delay_setting_postpones_failover() {
 }
 
 #[test]
-fn until_stdin_closes_stops_the_cluster_on_eof() {
+fn the_until_stdin_closes_flag_stops_the_cluster_on_eof() {
     let user = User::new();
     let mut command = user.command(&["up", "--ephemeral", "--until-stdin-closes", "--json", "-q"]);
     let mut up = command
@@ -133,7 +133,7 @@ fn until_stdin_closes_stops_the_cluster_on_eof() {
 }
 
 #[test]
-fn sigterm_reaches_the_command() {
+fn the_run_command_forwards_sigterm_to_the_application_under_test() {
     let script = "trap 'kill $!; exit 9' TERM; sleep 60 & kill $PPID; wait";
     let (code, verdict) = run(&User::new(), "--faults leader-kill", script);
     assert_eq!(

@@ -220,7 +220,7 @@ fn errors_of_a_running_cluster_match_their_snapshot() {
 }
 
 #[test]
-fn json_envelopes_match_their_snapshots() {
+fn the_json_output_of_commands_matches_the_snapshots() {
     let user = User::new();
     let base = user.up(&[])["nodes"][0]["ports"]["kafka"].to_string();
     user.ok(&["down", "--wipe"]);

@@ -61,7 +61,7 @@ fn verdict(user: &User) -> (i32, Value) {
 }
 
 #[tokio::test]
-async fn injected_errors_keep_request_order_and_spare_other_topics() {
+async fn an_injected_produce_error_affects_only_the_selected_topic() {
     let (user, relay) = cluster();
     data(
         &user,
@@ -160,7 +160,7 @@ async fn a_lost_response_makes_a_duplicate_only_without_idempotence() {
 }
 
 #[tokio::test]
-async fn links_are_slowed_cut_and_reset_for_the_named_client() {
+async fn the_net_command_can_delay_cut_and_reset_the_connections_of_selected_clients() {
     let (user, relay) = cluster();
     data(&user, "net cut client:another..1");
     data(&user, "net slow client=leader 100ms");
@@ -183,7 +183,7 @@ async fn links_are_slowed_cut_and_reset_for_the_named_client() {
 }
 
 #[tokio::test]
-async fn a_node_advertises_its_relay_which_listens_only_while_it_runs() {
+async fn the_client_proxy_of_a_node_accepts_connections_only_while_the_node_runs() {
     let (user, relay) = cluster();
     data(&user, "kill 1");
     until("the relay refuses connections", async || {
@@ -211,7 +211,7 @@ async fn a_node_advertises_its_relay_which_listens_only_while_it_runs() {
 }
 
 #[tokio::test]
-async fn a_relay_closes_non_kafka_connections_and_tls_makes_the_verdict_inconclusive() {
+async fn the_client_proxy_closes_connections_that_do_not_use_the_plaintext_kafka_protocol() {
     let (user, relay) = cluster();
     for bytes in [
         &b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03\0"[..],
@@ -257,7 +257,7 @@ async fn each_listener_advertises_its_own_address() {
 }
 
 #[tokio::test]
-async fn a_relay_refuses_a_version_of_api_versions_that_it_cannot_read() {
+async fn the_relay_answers_a_too_new_api_versions_request_with_unsupported_version() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     let user = User::new();

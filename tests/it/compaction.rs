@@ -138,7 +138,7 @@ fn bytes(directory: &Path) -> u64 {
 }
 
 #[tokio::test]
-async fn a_million_updates_leave_one_record_per_key() {
+async fn compaction_leaves_one_record_per_key_after_a_million_updates() {
     let cluster = Cluster::up_with(Data::Ephemeral, &["log.segment.bytes=1048576"]).await;
     create(&cluster, &[("cleanup.policy", "compact")]).await;
     let done = std::cell::Cell::new(false);

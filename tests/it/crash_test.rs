@@ -40,7 +40,7 @@ fn results(envelope: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn an_early_commit_fails_in_its_round_and_verify_repeats_the_verdict() {
+fn the_crash_test_fails_an_application_that_commits_offsets_before_producing() {
     let user = User::new();
     let (code, verdict) = crash_test(&user, &["--feed=a", COPY_RULE], COMMITS_EARLY);
     assert_eq!(
@@ -66,7 +66,7 @@ fn an_early_commit_fails_in_its_round_and_verify_repeats_the_verdict() {
 }
 
 #[test]
-fn a_sink_that_commits_last_passes_at_least_once_but_not_exactly_once() {
+fn a_consumer_that_commits_after_processing_is_judged_at_least_once_not_exactly_once() {
     let only = "--only=kill-before-produce,kill-before-offset-commit,no-offsets";
     let (code, verdict) = crash_test(
         &User::new(),
@@ -91,7 +91,7 @@ fn a_sink_that_commits_last_passes_at_least_once_but_not_exactly_once() {
 }
 
 #[test]
-fn outputs_of_an_earlier_test_are_rejected() {
+fn the_crash_test_refuses_to_run_if_leftover_application_output_could_hide_a_loss() {
     let (code, error) = crash_test(
         &User::new(),
         &["--feed=a", "--expect=a -> exec:seq 9999"],
@@ -104,7 +104,7 @@ fn outputs_of_an_earlier_test_are_rejected() {
 }
 
 #[test]
-fn a_wrong_rule_fails_before_any_fault_and_the_feed_command_is_no_client() {
+fn the_crash_test_fails_before_any_fault_if_the_expected_output_is_never_produced() {
     let feed = r#"--feed-command=seq -f '{"id":%g}' $FEED_FIRST $((FEED_FIRST + FEED_COUNT - 1)) | $BIN produce a"#;
     let (code, verdict) = crash_test(&User::new(), &[feed, COPY_RULE], SINK);
     assert_eq!((code, results(&verdict)), (1, vec!["fail"]), "{verdict}");
@@ -116,7 +116,7 @@ fn a_wrong_rule_fails_before_any_fault_and_the_feed_command_is_no_client() {
 }
 
 #[test]
-fn a_service_that_exits_at_its_start_shows_its_output_and_leaves_no_process() {
+fn the_crash_test_shows_the_output_of_a_service_that_exits_during_startup() {
     let user = User::new();
     let script = "setsid sleep 120 & echo $! > child; echo no database; exit 3";
     let (code, error) = crash_test(&user, &["--feed=a", COPY_RULE], script);

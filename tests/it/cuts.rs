@@ -72,7 +72,7 @@ async fn takes_a_record(cluster: &Cluster, partition: u32) {
 }
 
 #[tokio::test]
-async fn two_nodes_that_reach_each_other_serve_every_partition() {
+async fn every_partition_accepts_writes_as_long_as_two_nodes_can_reach_each_other() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", PARTITIONS).await;
     let edges = edges();
@@ -108,7 +108,7 @@ async fn search(addr: SocketAddr) -> Result<serde_json::Value, String> {
 }
 
 #[tokio::test]
-async fn a_deposed_leader_that_still_receives_pings_is_not_ready_and_reports_failed_shards() {
+async fn a_deposed_leader_that_can_receive_but_not_send_reports_not_ready() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let topic = NewTopic {
         name: "orders".to_owned(),
@@ -238,7 +238,7 @@ async fn the_pause_command_does_not_hang_if_the_leader_resumes_before_an_electio
 }
 
 #[tokio::test]
-async fn a_partition_without_a_leader_is_reported() {
+async fn the_status_produce_and_consume_commands_report_a_leaderless_partition() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let topic = NewTopic {
         name: "lone".to_owned(),

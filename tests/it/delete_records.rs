@@ -131,7 +131,7 @@ async fn the_log_start_offset_set_by_delete_records_survives_failover_and_restar
 }
 
 #[tokio::test]
-async fn retention_deletes_the_records_of_a_topic_that_fills_no_segment() {
+async fn retention_deletes_expired_records_even_if_the_first_segment_is_not_full() {
     let settings = [
         "log.retention.check.interval.ms=1000",
         "log.retention.ms=1000",

@@ -26,7 +26,7 @@ async fn elect(cluster: &Cluster, node: NodeId) -> i16 {
 }
 
 #[tokio::test]
-async fn any_broker_returns_a_partition_to_its_preferred_leader() {
+async fn elect_leaders_sent_to_any_broker_restores_the_preferred_leader() {
     // Otherwise the cluster returns the partition by itself.
     let by_hand = "auto.leader.rebalance.enable=false";
     let cluster = Cluster::up_with(Data::Ephemeral, &[by_hand]).await;

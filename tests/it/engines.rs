@@ -33,7 +33,7 @@ async fn written(user: &User, node: usize, name: &str) -> String {
 }
 
 #[tokio::test]
-async fn chronik_server_gets_its_files_ports_and_environment() {
+async fn each_chronik_server_process_is_started_with_its_config_file_ports_and_environment() {
     let user = User::new();
     let program = user.file("server", SERVER);
     let engine = [
@@ -101,7 +101,7 @@ async fn chronik_server_gets_its_files_ports_and_environment() {
 }
 
 #[tokio::test]
-async fn no_process_of_an_engine_outlives_a_killed_supervisor() {
+async fn killing_the_supervisor_also_ends_external_brokers_and_their_child_processes() {
     let user = User::new();
     let status = user.up(&["--engine", &user.file("e.toml", FORKING), "--wait", "none"]);
     let mut all = pids(&status);
@@ -115,7 +115,7 @@ async fn no_process_of_an_engine_outlives_a_killed_supervisor() {
 }
 
 #[tokio::test]
-async fn a_stored_cluster_keeps_its_engine_and_is_formatted_once() {
+async fn a_restarted_cluster_keeps_its_broker_implementation_and_is_not_formatted_again() {
     let user = User::new();
     user.up(&["--engine", &user.file("e.toml", FORKING), "--wait", "none"]);
     written(&user, 1, "child").await;
@@ -137,7 +137,7 @@ async fn a_stored_cluster_keeps_its_engine_and_is_formatted_once() {
 }
 
 #[test]
-fn an_engine_startup_failure_reports_its_cause() {
+fn a_startup_failure_of_an_external_broker_is_reported_with_its_cause() {
     let user = User::new();
     let run = |options: &[&str], exit, message| {
         user.fails(
@@ -178,7 +178,7 @@ fn an_engine_startup_failure_reports_its_cause() {
 }
 
 #[test]
-fn up_enforces_max_nodes_and_warns_about_the_open_ports_of_an_engine_file() {
+fn the_up_command_enforces_the_node_limit_configured_for_an_external_broker() {
     let user = User::new();
     let text = "name = 'one'\nmax_nodes = 1\nopen_ports = ['admin']\ncommand = ['sh', '-c', 'sleep 120 # {admin}']";
     let up = [
@@ -209,7 +209,7 @@ fn up_enforces_max_nodes_and_warns_about_the_open_ports_of_an_engine_file() {
 }
 
 #[test]
-fn clean_startup_passes_with_slow_client_links() {
+fn the_clean_startup_scenario_passes_with_added_latency_on_client_connections() {
     let user = User::new();
     let status = user.up(&["--client-links"]);
     user.ok(&["net", "slow", "client=all", "175ms"]);
@@ -242,7 +242,7 @@ fn scenarios_that_need_three_nodes_are_not_run_on_one() {
 
 /// The test listens in place of a broker that the signal has not reached, or that has taken the port.
 #[test]
-fn kill_up_and_down_fail_if_the_port_of_a_killed_node_stays_open() {
+fn cli_commands_fail_if_the_port_of_a_killed_node_stays_open() {
     let user = User::new();
     let engine = user.file("e.toml", FORKING);
     let status = user.up(&["--nodes", "1", "--engine", &engine, "--wait", "none"]);
@@ -255,7 +255,7 @@ fn kill_up_and_down_fail_if_the_port_of_a_killed_node_stays_open() {
 }
 
 #[tokio::test]
-async fn a_broker_started_by_a_wrapper_script_gets_its_grace_period() {
+async fn the_stop_command_waits_for_a_broker_behind_a_wrapper_script_to_exit_cleanly() {
     let user = User::new();
     let broker = user.file(
         "broker",
@@ -270,7 +270,7 @@ async fn a_broker_started_by_a_wrapper_script_gets_its_grace_period() {
 }
 
 #[test]
-fn pause_works_on_a_wrapper_script_that_is_forking() {
+fn the_pause_command_succeeds_on_a_node_that_keeps_forking_child_processes() {
     let user = User::new();
     let engine = "name = 'busy'\ncommand = ['sh', '-c', 'while env true; do :; done']";
     let engine = user.file("e.toml", engine);
@@ -283,7 +283,7 @@ fn pause_works_on_a_wrapper_script_that_is_forking() {
 
 /// A node of another cluster answers in place of a broker that the signal has not reached.
 #[test]
-fn pause_fails_if_the_broker_still_responds() {
+fn the_pause_command_fails_if_the_paused_broker_still_responds() {
     let (user, other) = (User::new(), User::new());
     let real = other.up(&["--nodes", "1"])["nodes"][0]["ports"]["kafka"].to_string();
     let engine = user.file("e.toml", FORKING);

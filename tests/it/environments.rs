@@ -13,7 +13,7 @@ use crate::support::user::{Foreground, User, base, describe_output, gone_within}
 const SOON: Duration = Duration::from_secs(20);
 
 #[test]
-fn run_works_without_a_home_that_can_be_written() {
+fn the_run_command_works_without_a_writable_home_directory() {
     let user = User::new();
     let mut run = user.command(&["run", "--nodes", "1", "--", "true"]);
     let output = run
@@ -25,7 +25,7 @@ fn run_works_without_a_home_that_can_be_written() {
 }
 
 #[test]
-fn without_home_no_cluster_is_stored_in_a_world_writable_directory() {
+fn the_up_command_avoids_a_world_writable_data_directory_if_the_home_variable_is_unset() {
     let (user, temp) = (User::new(), tempfile::tempdir().unwrap());
     let shared = temp.path().join("chronik-dev");
     std::fs::create_dir_all(shared.join("clusters")).unwrap();
@@ -43,7 +43,7 @@ fn without_home_no_cluster_is_stored_in_a_world_writable_directory() {
 }
 
 #[test]
-fn a_stored_command_that_others_may_have_changed_is_not_run() {
+fn the_up_command_refuses_to_run_a_broker_command_saved_in_a_world_writable_file() {
     let user = User::new();
     let command = "name = 'idle'\ncommand = ['sh', '-c', 'exec sleep 60', '{id}', '{kafka}']";
     let engine = user.file("idle.toml", command);
@@ -63,7 +63,7 @@ fn a_stored_command_that_others_may_have_changed_is_not_run() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_is_reported() {
+fn commands_fail_and_name_the_path_if_the_temp_or_data_directory_is_not_writable() {
     let user = User::new();
     for variable in ["TMPDIR", "XDG_DATA_HOME"] {
         for words in [&["run", "--", "true"][..], &["scenario", "clean-startup"]] {
@@ -84,7 +84,7 @@ fn a_directory_that_cannot_be_written_is_reported() {
 }
 
 #[test]
-fn a_failed_run_keeps_its_logs_and_nothing_else() {
+fn a_failed_run_command_keeps_the_node_logs_and_deletes_the_node_data() {
     let user = User::new();
     let dying = user.file("e.toml", "name = 'dying'\ncommand = ['false']");
     for words in [
@@ -107,7 +107,7 @@ fn a_failed_run_keeps_its_logs_and_nothing_else() {
 }
 
 #[test]
-fn a_stopped_cluster_of_run_cannot_be_restarted_and_keeps_its_logs_only_on_failure() {
+fn the_run_command_keeps_the_logs_of_a_stopped_cluster_only_if_its_child_fails() {
     let user = User::new();
     let run = |script: &str| {
         let script = format!(
@@ -129,7 +129,7 @@ fn a_stopped_cluster_of_run_cannot_be_restarted_and_keeps_its_logs_only_on_failu
 }
 
 #[test]
-fn killing_run_also_kills_the_child_processes_of_its_command() {
+fn killing_the_run_command_also_kills_the_child_processes_of_the_users_program() {
     let user = User::new();
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
         let mut run = user.spawn(&[
@@ -151,7 +151,7 @@ fn killing_run_also_kills_the_child_processes_of_its_command() {
 /// `script` provides the terminal. The command ignores the SIGHUP of a terminal that is closed.
 #[cfg(target_os = "linux")]
 #[test]
-fn on_a_terminal_child_processes_of_the_command_exit_with_run() {
+fn killing_the_run_command_on_a_terminal_also_ends_its_descendant_processes() {
     let user = User::new();
     let run = r#"exec chronik-dev run --nodes 1 -- sh -c 'trap "" HUP; sleep 100 & echo pids $PPID $!; wait'"#;
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
@@ -168,7 +168,7 @@ fn on_a_terminal_child_processes_of_the_command_exit_with_run() {
 }
 
 #[test]
-fn run_passes_its_stdin_to_the_command() {
+fn the_run_command_passes_its_stdin_to_the_child_process() {
     let user = User::new();
     let mut command = user.command(&["run", "--nodes", "1", "--", "cat"]);
     command.stdin(Stdio::piped());
@@ -217,7 +217,7 @@ fn in_container(user: &User, script: &str) -> Option<String> {
 }
 
 #[test]
-fn run_fails_if_the_temporary_directory_has_too_little_free_space() {
+fn the_run_command_fails_if_the_temporary_directory_has_too_little_free_space() {
     let script = "mount -t tmpfs -o size=64m none $TMPDIR && chronik-dev run -- true";
     let user = User::new();
     if let Some(said) = in_container(&user, script) {
@@ -230,7 +230,7 @@ fn run_fails_if_the_temporary_directory_has_too_little_free_space() {
 }
 
 #[test]
-fn as_pid_1_run_reaps_orphans_and_returns_the_exit_code() {
+fn the_run_command_reaps_orphaned_processes_when_it_is_pid_1() {
     let orphan = "pid=$(true & echo $!); while kill -0 $pid; do sleep 0.01; done; exit 42";
     let script = format!("exec chronik-dev run --nodes 1 -- timeout 20 sh -c '{orphan}'");
     if let Some(said) = in_container(&User::new(), &script) {
@@ -239,7 +239,7 @@ fn as_pid_1_run_reaps_orphans_and_returns_the_exit_code() {
 }
 
 #[test]
-fn a_temporary_directory_that_is_not_utf_8_is_reported() {
+fn the_run_command_fails_if_tmpdir_is_not_valid_utf_8() {
     let script = r#"TMPDIR="$TMPDIR/$(printf '\377')" chronik-dev run -- true"#;
     let said = describe_output(&User::new().shell(script).output().unwrap());
     assert!(
@@ -249,7 +249,7 @@ fn a_temporary_directory_that_is_not_utf_8_is_reported() {
 }
 
 #[test]
-fn a_command_that_immediately_kills_run_is_not_orphaned() {
+fn a_child_of_the_run_command_is_terminated_even_if_it_kills_its_parent_at_once() {
     let user = User::new();
     let script = "echo $$; kill -s KILL $PPID; exec sleep 100";
     for _ in 0..10 {
@@ -259,7 +259,7 @@ fn a_command_that_immediately_kills_run_is_not_orphaned() {
 }
 
 #[test]
-fn run_stops_a_supervisor_that_is_paused() {
+fn the_run_command_shuts_down_its_cluster_even_if_the_supervisor_got_sigstop() {
     let user = User::new();
     let script = r#"kill -s STOP $(pgrep -P $PPID -f "chronik-dev supervis[e]")"#;
     let output = user

@@ -141,7 +141,7 @@ async fn a_resumed_former_leader_sends_no_stale_acks() {
 /// the new leader gets later batches with a sequence gap and returns a retriable error. If no batch
 /// was rejected, a gap means that records were lost.
 #[tokio::test]
-async fn a_sequence_gap_after_a_leader_change_is_retriable() {
+async fn a_new_leader_answers_a_producer_sequence_gap_with_a_retriable_error() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let put = async |node: NodeId, sequence: i32| {

@@ -26,7 +26,7 @@ fn run(user: &User, commands: &str) -> String {
 }
 
 #[test]
-fn a_scenario_prints_its_fault_commands_and_reaches_a_verdict() {
+fn a_scenario_runs_and_prints_the_user_supplied_kill_and_start_commands() {
     let said = run(&User::new(), "kill = '@ kill {id}'\nstart = '@ start {id}'");
     assert!(
         said.starts_with("exit Some(0)") && said.contains("Failover in"),
@@ -46,7 +46,7 @@ fn a_scenario_passes_if_the_broker_regains_leadership_before_the_kill_command_ex
 }
 
 #[test]
-fn a_fault_command_that_fails_hangs_or_has_no_effect_is_undone() {
+fn a_custom_start_command_runs_if_the_custom_kill_command_fails_hangs_or_has_no_effect() {
     for (kill, why) in [
         ("echo denied >&2; false", "denied"),
         ("sleep 60", "did not end within 1s"),
@@ -66,7 +66,7 @@ fn a_fault_command_that_fails_hangs_or_has_no_effect_is_undone() {
 }
 
 #[test]
-fn a_fault_without_an_undo_is_refused() {
+fn a_fault_commands_file_that_defines_kill_but_not_start_is_rejected() {
     let said = run(&User::new(), "kill = '@ kill {id}'");
     assert!(
         said.starts_with("exit Some(2)") && said.contains("kill and start"),
@@ -75,7 +75,7 @@ fn a_fault_without_an_undo_is_refused() {
 }
 
 #[tokio::test]
-async fn the_undo_runs_when_the_scenario_is_killed() {
+async fn a_node_that_a_scenario_killed_is_restarted_even_if_the_scenario_gets_sigkill() {
     let user = User::new();
     let words = scenario(
         &user,

@@ -47,7 +47,7 @@ fn heal_ends_the_fault_with_the_given_id_or_all_faults_if_no_id_is_given() {
 }
 
 #[tokio::test]
-async fn each_kind_of_fault_ends_after_its_time() {
+async fn every_kind_of_timed_fault_ends_when_its_duration_expires() {
     let user = User::new();
     user.up(&["--client-links"]);
     for command in [
@@ -79,7 +79,7 @@ fn the_number_of_network_faults_is_limited() {
 }
 
 #[test]
-fn disk_lose_requires_the_accept_loss_flag_and_a_node_that_is_down() {
+fn the_disk_lose_command_requires_the_accept_loss_flag_and_a_stopped_node() {
     let user = User::new();
     user.up(&[]);
     let data = user.cluster().join("node-2/data");
@@ -112,7 +112,7 @@ fn a_full_disk_fault_does_not_survive_a_cluster_restart() {
 }
 
 #[test]
-fn healing_a_full_disk_restores_the_quota_of_the_user() {
+fn ending_a_disk_full_fault_restores_the_disk_quota_that_the_user_had_set() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let quota = user.cluster().join("node-1/data/quota");

@@ -30,7 +30,7 @@ fn replace(user: &User, dev: &Value) {
 }
 
 #[test]
-fn a_command_for_a_stopped_cluster_does_not_reach_another_cluster_on_its_ports() {
+fn commands_for_a_stopped_cluster_fail_even_if_a_new_cluster_reuses_its_ports() {
     let user = User::new();
     replace(&user, &user.up(&[]));
     for command in [
@@ -51,7 +51,7 @@ fn a_command_for_a_stopped_cluster_does_not_reach_another_cluster_on_its_ports()
 }
 
 #[test]
-fn a_running_command_does_not_continue_in_the_cluster_that_takes_over_its_ports() {
+fn the_consume_command_does_not_read_from_a_new_cluster_that_reuses_the_same_ports() {
     let user = User::new();
     let dev = user.up(&[]);
     user.ok(&["topic", "create", "orders"]);
@@ -80,7 +80,7 @@ fn a_new_cluster_leaves_the_ports_of_a_stopped_one_free() {
 }
 
 #[test]
-fn an_ephemeral_cluster_that_runs_until_stdin_closes_avoids_the_default_ports() {
+fn the_up_command_avoids_default_ports_for_an_ephemeral_cluster_tied_to_stdin() {
     let user = User::new();
     let mut command = user.command(&["up", "--ephemeral", "--until-stdin-closes", "--json"]);
     command.stdin(std::process::Stdio::piped());
@@ -114,7 +114,7 @@ fn a_stopped_cluster_keeps_its_records_when_restarted_on_other_ports() {
 }
 
 #[test]
-fn a_cluster_is_found_in_another_environment_and_without_its_runtime_files() {
+fn commands_find_a_running_cluster_even_if_the_runtime_directory_is_unset_or_deleted() {
     let user = User::new();
     let status = user.up(&["--nodes", "1"]);
     let mut elsewhere = user.command(&["status"]);
@@ -130,7 +130,7 @@ fn a_cluster_is_found_in_another_environment_and_without_its_runtime_files() {
 }
 
 #[test]
-fn a_supervisor_without_its_data_directory_exits() {
+fn the_supervisor_exits_when_its_data_directory_disappears() {
     for more in [&[][..], &["--ephemeral"]] {
         let user = User::new();
         let status = user.up(more);
@@ -140,7 +140,7 @@ fn a_supervisor_without_its_data_directory_exits() {
 }
 
 #[test]
-fn a_stale_cluster_name_does_not_resolve_to_a_new_cluster_in_its_directory() {
+fn the_name_of_a_deleted_cluster_does_not_select_a_new_cluster_in_the_same_directory() {
     let user = User::new();
     let dir = user.path("chosen").display().to_string();
     user.up(&["--nodes", "1", "--data-dir", &dir]);
@@ -157,7 +157,7 @@ fn a_stale_cluster_name_does_not_resolve_to_a_new_cluster_in_its_directory() {
 }
 
 #[test]
-fn a_wipe_keeps_the_files_of_the_user() {
+fn wiping_a_cluster_keeps_unrelated_files_in_its_data_directory() {
     let user = User::new();
     let dir = user.path("project");
     user.up(&["--nodes", "1", "--data-dir", dir.to_str().unwrap()]);
@@ -173,7 +173,7 @@ fn a_wipe_keeps_the_files_of_the_user() {
 }
 
 #[tokio::test]
-async fn a_running_cluster_recreates_its_deleted_marker_file() {
+async fn a_running_cluster_recreates_the_deleted_file_that_identifies_its_directory() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let marker = user.cluster().join(".chronik-dev");
@@ -184,7 +184,7 @@ async fn a_running_cluster_recreates_its_deleted_marker_file() {
 }
 
 #[test]
-fn a_command_for_a_copy_of_a_directory_does_not_reach_the_original() {
+fn commands_on_a_copied_cluster_directory_do_not_affect_the_original_cluster() {
     let user = User::new();
     let before = pids(&user.up(&["--nodes", "1"]));
     let copy = user.cluster().with_file_name("backup");
@@ -198,7 +198,7 @@ fn a_command_for_a_copy_of_a_directory_does_not_reach_the_original() {
 }
 
 #[test]
-fn another_data_home_finds_a_cluster_by_its_directory_but_not_by_a_stale_name() {
+fn a_stale_cluster_name_does_not_resolve_to_a_cluster_created_under_another_home() {
     let (user, other) = (User::new(), User::new());
     let dir = user.path("chosen").display().to_string();
     user.up(&["--nodes", "1", "--data-dir", &dir]);
@@ -237,7 +237,7 @@ fn commands_do_not_affect_a_cluster_outside_the_given_data_dir() {
 }
 
 #[test]
-fn no_cluster_is_stored_inside_a_node_of_another() {
+fn the_up_command_rejects_a_data_dir_inside_a_node_directory_of_an_existing_cluster() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let inner = user.cluster().join("node-1/inner").display().to_string();
@@ -249,7 +249,7 @@ fn no_cluster_is_stored_inside_a_node_of_another() {
 }
 
 #[test]
-fn up_starts_a_restored_backup_with_another_id() {
+fn a_cluster_starts_after_its_directory_is_replaced_by_a_backup_of_an_earlier_cluster() {
     let user = User::new();
     let (dir, backup) = (user.path("chosen"), user.path("backup"));
     let words = ["--nodes", "1", "--data-dir", dir.to_str().unwrap()];
@@ -282,7 +282,7 @@ fn a_macos_finder_file_does_not_block_a_new_cluster() {
 }
 
 #[test]
-fn down_all_conflicts_with_the_cluster_flag_but_not_the_environment_variable() {
+fn the_down_all_command_rejects_a_cluster_name_from_a_flag_but_not_from_the_environment() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let refused = user.run(&["down", "--all", "--wipe", "--cluster", "other"]);
@@ -299,7 +299,7 @@ fn down_all_conflicts_with_the_cluster_flag_but_not_the_environment_variable() {
 }
 
 #[test]
-fn hints_include_the_cluster_flag_if_the_environment_selects_another_cluster() {
+fn error_hints_keep_the_cluster_name_argument_if_it_overrides_the_environment_variable() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);

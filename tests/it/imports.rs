@@ -191,7 +191,7 @@ fn modules_within_a_folder_do_not_import_higher_layers() {
 }
 
 #[test]
-fn an_upward_import_within_a_folder_is_reported() {
+fn the_import_check_reports_a_submodule_that_imports_from_a_higher_layer() {
     let upward = |file, source| upward_imports("node", "raft link", file, source);
     assert_eq!(
         upward("link/rpc.rs", "use crate::node::{raft::Vote};"),
@@ -219,7 +219,7 @@ fn only_the_platform_module_has_os_specific_code() {
 }
 
 #[test]
-fn every_module_has_a_layer() {
+fn every_top_level_module_is_assigned_to_an_architecture_layer() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     for entry in fs::read_dir(root).unwrap() {
         let path = entry.unwrap().path();

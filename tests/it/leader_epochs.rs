@@ -75,7 +75,7 @@ impl Orders {
 }
 
 #[tokio::test]
-async fn the_leader_epoch_increases_after_disk_loss_despite_a_stale_peer() {
+async fn the_leader_epoch_still_increases_after_the_only_replica_loses_its_disk() {
     let orders = Orders::create(3, 1);
     let replica = orders.partition().await.replicas[0];
     let (stale, current) = (others(replica)[0], others(replica)[1]);
@@ -89,7 +89,7 @@ async fn the_leader_epoch_increases_after_disk_loss_despite_a_stale_peer() {
 }
 
 #[tokio::test]
-async fn the_leader_epoch_increases_after_a_repair_from_a_stale_replica() {
+async fn the_leader_epoch_increases_when_a_partition_is_restored_from_a_stale_replica() {
     let orders = Orders::create(5, 3);
     let replicas = orders.partition().await.replicas;
     orders.run(&format!("kill {}", replicas[0]));
@@ -102,7 +102,7 @@ async fn the_leader_epoch_increases_after_a_repair_from_a_stale_replica() {
 }
 
 #[tokio::test]
-async fn a_leader_whose_followers_have_lost_their_disks_serves_after_a_repair() {
+async fn the_repair_command_restores_a_partition_whose_followers_both_lost_their_disks() {
     let orders = Orders::create(5, 3);
     let before = orders.partition().await;
     let mut followers = before.replicas;
@@ -115,7 +115,7 @@ async fn a_leader_whose_followers_have_lost_their_disks_serves_after_a_repair() 
 }
 
 #[tokio::test]
-async fn repair_reports_a_partition_whose_only_replica_is_excluded() {
+async fn the_repair_command_reports_a_partition_whose_only_replica_is_on_an_excluded_node() {
     let orders = Orders::create(3, 1);
     let replica = orders.partition().await.replicas[0].to_string();
     let text = orders

@@ -70,7 +70,7 @@ async fn a_timed_pause_expires_even_if_the_node_has_died() {
 }
 
 #[test]
-fn no_node_outlives_a_killed_supervisor_and_the_next_up_works() {
+fn all_nodes_exit_when_the_supervisor_is_killed() {
     let user = User::new();
     let up = user.up(&[]);
     user.ok(&["pause", "follower"]);
@@ -91,7 +91,7 @@ fn no_node_outlives_a_killed_supervisor_and_the_next_up_works() {
 }
 
 #[test]
-fn up_works_right_after_each_kill_of_the_supervisor() {
+fn the_up_command_succeeds_immediately_after_the_supervisor_is_killed() {
     let user = User::new();
     let mut up = user.up(&[]);
     for _ in 0..5 {
@@ -104,7 +104,7 @@ fn up_works_right_after_each_kill_of_the_supervisor() {
 }
 
 #[test]
-fn foreground_up_prints_the_ready_line_and_killing_it_ends_the_nodes() {
+fn killing_a_foreground_up_command_also_terminates_the_nodes() {
     let user = User::new();
     let base = base();
     let mut up = user.spawn(&["up", "--port-base", &base]);
@@ -155,7 +155,7 @@ fn a_supervisor_killed_during_startup_leaves_no_process() {
 }
 
 #[test]
-fn killing_the_launcher_during_startup_stops_the_cluster() {
+fn killing_the_up_command_during_startup_stops_the_cluster() {
     let user = User::new();
     let mut up = user.spawn(&["up", "-d", "-v", "--port-base", &base()]);
     let spawned = |line: &std::io::Result<String>| line.as_ref().unwrap().contains("spawned");
@@ -198,7 +198,7 @@ fn one_ctrl_c_stops_all_nodes_gracefully() {
 }
 
 #[test]
-fn a_second_up_attaches_to_the_running_cluster() {
+fn repeating_the_up_command_reuses_the_running_cluster() {
     let user = User::new();
     let up = user.up(&[]);
     let second = user.data(&["up"]);
@@ -217,7 +217,7 @@ fn a_second_up_attaches_to_the_running_cluster() {
 }
 
 #[test]
-fn a_taken_port_is_reported_with_its_holder() {
+fn the_error_for_a_port_in_use_names_the_process_that_listens_on_it() {
     let user = User::new();
     let holder = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = holder.local_addr().unwrap().port();
@@ -289,7 +289,7 @@ fn a_detached_cluster_inherits_no_file_descriptor_of_its_launcher() {
 }
 
 #[test]
-fn a_damaged_cluster_file_is_renamed_and_reported() {
+fn the_up_command_renames_and_reports_a_corrupt_cluster_json_without_a_valid_backup() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);
@@ -324,7 +324,7 @@ fn a_damaged_cluster_file_is_renamed_and_reported() {
 }
 
 #[test]
-fn run_gives_a_command_a_cluster_and_returns_its_code() {
+fn the_run_command_starts_a_cluster_for_a_program_and_returns_the_programs_exit_code() {
     let user = User::new();
     let output = user.run(&[
         "run",
@@ -371,7 +371,7 @@ fn an_ephemeral_cluster_is_removed_after_its_supervisor_is_killed() {
 }
 
 #[test]
-fn net_cut_and_net_slow_are_listed_as_faults_until_net_heal() {
+fn a_cut_or_slowed_link_is_listed_as_a_fault_until_the_net_heal_command_runs() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["net", "cut", "1..2", "--for", "30s"]);
@@ -386,7 +386,7 @@ fn net_cut_and_net_slow_are_listed_as_faults_until_net_heal() {
 }
 
 #[test]
-fn a_usage_error_has_a_json_envelope() {
+fn a_usage_error_is_printed_as_json_with_its_error_code_and_command() {
     let user = User::new();
     let (code, envelope) = user.json(&["kill", "nobody"]);
     assert_eq!(code, 2);

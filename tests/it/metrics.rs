@@ -90,7 +90,7 @@ async fn of(cluster: &Cluster, nodes: &[NodeId]) -> Vec<Samples> {
 }
 
 #[tokio::test]
-async fn a_leader_kill_changes_the_counters_of_the_other_nodes() {
+async fn killing_a_leader_increases_the_election_metrics_of_the_surviving_nodes() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
@@ -165,7 +165,7 @@ async fn the_digest_tells_who_is_silent(cluster: &Cluster, killed: NodeId) {
 }
 
 #[tokio::test]
-async fn prometheus_and_openmetrics_formats_list_the_same_metrics_and_cover_the_dashboard() {
+async fn the_prometheus_and_openmetrics_formats_list_the_same_metrics() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let mut served = BTreeSet::new();

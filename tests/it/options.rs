@@ -3,7 +3,7 @@
 use crate::support::user::{User, base, describe_output};
 
 #[test]
-fn run_takes_nodes_ports_and_settings_as_options_and_as_variables() {
+fn the_run_command_reads_cluster_options_from_flags_or_environment_variables() {
     let user = User::new();
     let script = "sh -c 'echo $BOOTSTRAP_SERVERS; chronik-dev topic create t; chronik-dev topic describe t --json'";
     for form in [
@@ -29,7 +29,7 @@ fn run_takes_nodes_ports_and_settings_as_options_and_as_variables() {
 }
 
 #[test]
-fn a_scenario_applies_options_to_a_new_cluster_and_rejects_conflicts_with_a_running_one() {
+fn the_scenario_command_rejects_options_that_conflict_with_the_running_cluster() {
     let user = User::new();
     let status = user.up(&["--nodes", "1"]);
     let taken = status["nodes"][0]["ports"]["kafka"].to_string();
@@ -59,7 +59,7 @@ fn a_scenario_applies_options_to_a_new_cluster_and_rejects_conflicts_with_a_runn
 }
 
 #[test]
-fn the_set_flag_merges_with_the_environment_and_empty_variables_are_ignored() {
+fn settings_from_the_environment_still_apply_when_the_set_flag_adds_others() {
     let user = User::new();
     let variables = "CHRONIK_NODES= CHRONIK_ENGINE= CHRONIK_SET=num.partitions=7";
     let script = "chronik-dev topic create t; chronik-dev topic describe t --json";

@@ -66,12 +66,12 @@ async fn cutting_link_1_2_moves_each_leader_at_most_once() {
 }
 
 #[tokio::test]
-async fn cutting_link_1_3_moves_each_leader_at_most_once() {
+async fn cutting_the_link_between_nodes_1_and_3_changes_each_leader_at_most_once() {
     Box::pin(one_edge(NodeId(1), NodeId(3))).await;
 }
 
 #[tokio::test]
-async fn cutting_link_2_3_moves_each_leader_at_most_once() {
+async fn cutting_the_link_between_nodes_2_and_3_moves_each_leader_at_most_once() {
     Box::pin(one_edge(NodeId(2), NodeId(3))).await;
 }
 

@@ -163,14 +163,14 @@ fn listed() -> BTreeSet<String> {
 }
 
 #[test]
-fn each_bug_is_caught_by_its_scenario_for_the_invariant_that_it_breaks() {
+fn each_injected_bug_makes_a_scenario_report_the_expected_invariant_violation() {
     let results = in_turn(|| run_all(&TABLE));
     let failed = results.iter().any(Result::is_err);
     assert!(!failed, "{results:#?}");
 }
 
 #[test]
-fn no_scenario_fails_without_a_planted_bug() {
+fn all_scenarios_pass_when_no_deliberate_bug_is_enabled() {
     let names = listed();
     let mut words = vec!["scenario", "--seed", "1"];
     words.extend(names.iter().map(String::as_str));
@@ -180,7 +180,7 @@ fn no_scenario_fails_without_a_planted_bug() {
 }
 
 #[test]
-fn scenario_all_fails_with_a_planted_bug() {
+fn running_all_scenarios_detects_a_deliberately_planted_broker_bug() {
     for bug in THROUGH_ALL {
         let set = format!("bug={bug}");
         let words = ["scenario", "all", "--seed", "1", "--set", &set];
@@ -193,7 +193,7 @@ fn scenario_all_fails_with_a_planted_bug() {
 }
 
 #[test]
-fn a_scenario_still_injects_its_fault_after_a_failed_check_and_reports_both_failures() {
+fn a_scenario_still_injects_its_fault_after_an_earlier_check_has_failed() {
     let set = "bug=passive-followers";
     let output = in_turn(|| User::new().run(&["scenario", "leader-failover", "--set", set]));
     let summary = String::from_utf8_lossy(&output.stdout);
@@ -205,7 +205,7 @@ fn a_scenario_still_injects_its_fault_after_a_failed_check_and_reports_both_fail
 }
 
 #[test]
-fn the_bug_table_covers_every_bug_and_scenario() {
+fn the_test_cases_cover_every_injectable_bug_and_every_scenario() {
     let bugs: BTreeSet<String> = TABLE.iter().map(|row| row.0.to_owned()).collect();
     assert_eq!(bugs, BTreeSet::from_iter(Bug::names()));
     let scenarios: BTreeSet<String> = TABLE.iter().map(|row| row.1.to_owned()).collect();

@@ -16,7 +16,7 @@ fn squat(above_base: u16) -> (TcpListener, u16) {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_reported_with_its_service_and_holder() {
+async fn the_error_for_a_port_in_use_names_its_purpose_and_the_pid_that_holds_it() {
     for (above, service) in [(0, "kafka"), (101, "raft"), (202, "metrics")] {
         let (_listener, base) = squat(above);
         let user = User::new();
@@ -56,7 +56,7 @@ async fn a_release_build_rejects_planted_bugs() {
 }
 
 #[tokio::test]
-async fn up_and_wipe_do_not_modify_a_directory_that_is_not_a_cluster() {
+async fn starting_or_wiping_a_cluster_does_not_modify_an_unrelated_directory() {
     let user = User::new();
     let dir = user.path("precious");
     std::fs::create_dir(&dir).expect("a directory can be made");

@@ -73,7 +73,7 @@ fn the_commands_of_the_readme_work_in_their_order() {
 }
 
 #[test]
-fn a_wrong_count_does_not_match_the_readme_output() {
+fn the_readme_check_rejects_command_output_whose_counts_differ_from_the_example() {
     assert!(pattern("1000").is_match("exit Some(0)\n1000\n"));
     assert!(!pattern("1000").is_match("exit Some(0)\n0\n"));
     assert!(!pattern("127.0.0.1:9092,127.0.0.1:9192").is_match("one, two"));

@@ -9,7 +9,7 @@ use crate::support::user::{User, describe_output, pids};
 use crate::support::wait::until;
 
 #[test]
-fn up_starts_dead_nodes_and_resumes_paused_ones() {
+fn the_up_command_starts_dead_nodes_and_resumes_paused_ones() {
     let user = User::new();
     let before = pids(&user.up(&[]));
     user.ok(&["kill", "1"]);
@@ -26,7 +26,7 @@ fn up_starts_dead_nodes_and_resumes_paused_ones() {
 }
 
 #[test]
-fn up_fails_if_a_node_cannot_restart_but_succeeds_with_wait_quorum() {
+fn the_up_command_tolerates_a_node_that_cannot_restart_only_if_it_waits_for_a_quorum() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["kill", "1,2"]);
@@ -52,7 +52,7 @@ fn an_isolated_node_is_not_counted_as_ready() {
 }
 
 #[tokio::test]
-async fn a_starting_node_accepts_clients_while_it_waits_for_a_leader_of_another_partition() {
+async fn a_starting_node_opens_its_kafka_port_while_it_still_waits_for_a_partition_leader() {
     let user = User::new();
     user.up(&["--nodes", "5"]);
     user.ok(&[
@@ -126,7 +126,7 @@ fn every_client_command_works_while_the_first_node_is_paused_or_down() {
 }
 
 #[tokio::test]
-async fn a_node_that_another_program_stops_counts_as_paused() {
+async fn the_status_command_shows_a_node_as_paused_after_an_external_sigstop() {
     let user = User::new();
     let node = Pid::from_raw(pids(&user.up(&["--nodes", "1"]))[0]);
     for (signal, is_paused) in [(Signal::SIGSTOP, true), (Signal::SIGCONT, false)] {
@@ -142,7 +142,7 @@ async fn a_node_that_another_program_stops_counts_as_paused() {
 }
 
 #[test]
-fn a_scenario_does_not_begin_while_a_node_is_down() {
+fn the_scenario_command_fails_if_a_node_of_the_cluster_is_already_down() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["kill", "2"]);
@@ -151,7 +151,7 @@ fn a_scenario_does_not_begin_while_a_node_is_down() {
 }
 
 #[test]
-fn a_node_with_slow_links_is_ready() {
+fn a_node_stays_ready_when_traffic_to_its_peers_is_delayed_by_400_ms() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["net", "slow", "1=3", "400ms"]);
@@ -170,7 +170,7 @@ fn a_scenario_does_not_begin_while_a_link_is_cut() {
 }
 
 #[test]
-fn a_scenario_has_no_verdict_and_injects_no_fault_if_its_cluster_is_replaced_meanwhile() {
+fn a_scenario_aborts_without_injecting_faults_if_its_cluster_is_deleted_and_recreated() {
     let user = User::new();
     user.up(&[]);
     let mut scenario = user.spawn(&[
@@ -191,7 +191,7 @@ fn a_scenario_has_no_verdict_and_injects_no_fault_if_its_cluster_is_replaced_mea
 }
 
 #[test]
-fn up_warns_if_the_data_of_all_nodes_is_lost() {
+fn starting_a_cluster_prints_a_warning_if_the_data_of_all_nodes_is_lost() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);

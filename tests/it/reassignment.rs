@@ -100,7 +100,7 @@ async fn move_replicas(cluster: &Cluster, count: &AtomicUsize) {
 }
 
 #[tokio::test]
-async fn replicas_move_under_load() {
+async fn reassigning_replicas_under_load_loses_no_acked_record() {
     let cluster = Cluster::up(Data::Kept).await;
     let topic = NewTopic {
         name: ORDERS.0.to_owned(),
@@ -146,7 +146,7 @@ async fn moved_to(replicas: &[NodeId]) -> Cluster {
 }
 
 #[tokio::test]
-async fn a_move_to_a_node_that_is_down_can_be_canceled_once() {
+async fn a_reassignment_to_a_node_that_is_down_can_be_canceled() {
     let [one, two, three] = NODES;
     let cluster = moved_to(&[one, two]).await;
     cluster.run("kill 3").await;
@@ -179,7 +179,7 @@ async fn a_move_to_a_node_that_is_down_can_be_canceled_once() {
 }
 
 #[tokio::test]
-async fn the_only_replica_serves_again_after_it_has_moved_and_lost_its_disk() {
+async fn a_reassigned_single_replica_partition_accepts_records_again_after_a_disk_loss() {
     let two = NODES[1];
     let cluster = moved_to(&[two]).await;
     let data = cluster.node(two).await.data_dir;
@@ -217,7 +217,7 @@ async fn the_leader_epoch_increases_after_a_reassigned_sole_replica_loses_its_di
 }
 
 #[tokio::test]
-async fn a_damaged_replica_recovers_although_its_log_names_former_voters() {
+async fn a_replica_recovers_from_log_corruption_after_a_reassignment_removed_all_other_voters() {
     let one = NODES[0];
     let cluster = moved_to(&[one]).await;
     let data = cluster.node(one).await.data_dir;

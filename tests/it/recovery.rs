@@ -37,7 +37,7 @@ async fn disk_lost_while_another_was_behind(cluster: &Cluster) -> (NodeId, NodeI
 }
 
 #[tokio::test]
-async fn a_node_with_a_lost_disk_elects_no_leader_that_lacks_acked_records() {
+async fn a_node_that_lost_its_disk_does_not_help_elect_a_leader_that_lacks_acked_records() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let (leader, wiped, behind) = disk_lost_while_another_was_behind(&cluster).await;
     cluster.run("start all").await;
@@ -95,7 +95,7 @@ fn two_nodes_serve_again_after_one_lost_its_disk() {
 }
 
 #[test]
-fn a_sole_replica_keeps_the_records_before_the_damage() {
+fn a_single_node_with_a_corrupt_wal_record_recovers_the_records_before_it() {
     let user = User::new();
     let up = user.up(&["--nodes", "1"]);
     let data = PathBuf::from(up["nodes"][0]["data_dir"].as_str().unwrap());
@@ -118,7 +118,7 @@ fn a_sole_replica_keeps_the_records_before_the_damage() {
 }
 
 #[test]
-fn disk_loss_on_a_majority_blocks_startup_until_repair_accepts_the_loss() {
+fn losing_a_majority_of_disks_blocks_startup_until_the_user_accepts_the_data_loss() {
     let user = User::new();
     let up = user.up(&[]);
     user.ok(&["topic", "create", "orders", "--partitions", "1"]);

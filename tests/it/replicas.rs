@@ -78,7 +78,7 @@ async fn partitions_return_to_their_preferred_leaders() {
 }
 
 #[tokio::test]
-async fn a_ready_node_names_the_partitions_without_a_leader() {
+async fn the_readiness_endpoint_lists_leaderless_partitions_but_still_returns_200() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let topic = NewTopic {
         name: "single".to_owned(),
@@ -104,7 +104,7 @@ async fn a_ready_node_names_the_partitions_without_a_leader() {
 }
 
 #[tokio::test]
-async fn a_preferred_leader_that_recovers_from_a_lost_disk_does_not_stop_its_partition() {
+async fn a_partition_accepts_records_after_its_preferred_leader_restarts_with_an_empty_disk() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let preferred = cluster.leader("orders", 0).await;

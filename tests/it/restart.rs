@@ -150,7 +150,7 @@ async fn killing_all_nodes_at_once_loses_no_record() {
 }
 
 #[tokio::test]
-async fn down_and_up_lose_no_record() {
+async fn stopping_and_restarting_the_whole_cluster_loses_no_record() {
     let cluster = Cluster::up(Data::Kept).await;
     furnish(&cluster).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
@@ -185,7 +185,7 @@ async fn two_of_three_nodes_start_without_the_third() {
 }
 
 #[tokio::test]
-async fn a_wiped_node_catches_up_again() {
+async fn a_node_restarted_without_its_data_directory_rejoins_the_isr() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     orders.for_a_moment().await;
@@ -256,7 +256,7 @@ async fn created(cluster: &Cluster, name: &str, partitions: u32) {
 }
 
 #[tokio::test]
-async fn every_partition_can_be_used_at_once_after_all_nodes_have_started() {
+async fn every_partition_accepts_records_immediately_after_a_restart_of_all_nodes() {
     const PARTITIONS: u32 = 12;
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", PARTITIONS).await;

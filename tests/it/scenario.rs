@@ -42,7 +42,7 @@ fn lawful(user: &User, words: &[&str]) -> Vec<Value> {
 
 #[test]
 #[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn clean_startup_and_failover_pass_with_consistent_counts() {
+fn the_startup_and_failover_scenarios_run_without_losing_acked_records() {
     let user = User::new();
     let report = user.path("report");
     let report = report.to_str().unwrap();
@@ -87,7 +87,7 @@ fn scenarios_also_work_on_five_nodes() {
 
 #[test]
 #[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn a_scenario_heals_and_cleans_up_a_running_cluster() {
+fn a_scenario_on_an_existing_cluster_leaves_no_faults_or_topics_behind() {
     let user = User::new();
     user.up(&[]);
     lawful(&user, &["network-partition", "--cluster", "dev"]);
@@ -250,7 +250,7 @@ async fn is_killed_on_a_running_cluster_in(scenario: &str, step: &str) {
 }
 
 #[tokio::test]
-async fn a_running_cluster_is_healed_when_its_scenario_is_killed() {
+async fn killing_the_scenario_command_ends_the_faults_it_injected_into_an_existing_cluster() {
     is_killed_on_a_running_cluster_in("network-partition", "load on the majority").await;
     is_killed_on_a_running_cluster_in("pause-leader", "load while it is paused").await;
     is_killed_on_a_running_cluster_in("quorum-loss", "writing without a quorum").await;

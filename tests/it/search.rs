@@ -106,7 +106,7 @@ async fn all_found(addr: SocketAddr) -> Value {
 }
 
 #[tokio::test]
-async fn every_node_finds_all_records() {
+async fn a_search_on_any_node_returns_the_records_of_all_partitions() {
     let cluster = orders().await;
     let expected: BTreeSet<String> = (0..PARTITIONS)
         .flat_map(|partition| (0..EACH).map(move |offset| format!("{partition}-{offset}")))
@@ -336,7 +336,7 @@ async fn a_node_without_a_majority_rejects_searches() {
 }
 
 #[tokio::test]
-async fn an_isolated_leader_is_not_queried_and_not_ready() {
+async fn an_isolated_leader_serves_no_searches_while_the_other_nodes_still_do() {
     let cluster = orders().await;
     let lonely = cluster.leader(TOPIC, 0).await;
     all_found(cluster.search(lonely)).await;

@@ -68,7 +68,7 @@ impl StaleNode {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_accepts_no_record_behind_a_cut_or_reset_link() {
+async fn a_node_cut_off_from_the_metadata_leader_does_not_ack_writes_to_a_deleted_topic() {
     for fault in ["cut", "reset"] {
         let stale = StaleNode::after(fault).await;
         assert_eq!(stale.delete_within(2 * SOON).await, 0);
@@ -77,7 +77,7 @@ async fn a_deleted_topic_accepts_no_record_behind_a_cut_or_reset_link() {
 }
 
 #[tokio::test]
-async fn a_node_with_stale_metadata_rejects_produce_once_a_retry_confirms_the_topic_deletion() {
+async fn a_node_with_stale_metadata_rejects_produce_to_a_topic_confirmed_as_deleted() {
     let stale = StaleNode::after("cut").await;
     stale.delete_within(Duration::ZERO).await;
     assert_eq!(stale.delete_within(SOON).await, UNKNOWN_TOPIC);
@@ -85,7 +85,7 @@ async fn a_node_with_stale_metadata_rejects_produce_once_a_retry_confirms_the_to
 }
 
 #[tokio::test]
-async fn a_deleted_topic_accepts_no_record_after_its_name_was_used_again() {
+async fn a_node_with_stale_metadata_loses_no_acked_record_of_a_recreated_topic() {
     let stale = StaleNode::after("cut").await;
     stale.delete_within(Duration::ZERO).await;
     stale
@@ -99,7 +99,7 @@ async fn a_deleted_topic_accepts_no_record_after_its_name_was_used_again() {
 }
 
 #[tokio::test]
-async fn a_node_with_old_metadata_deletes_a_topic_that_it_did_not_know() {
+async fn delete_topics_succeeds_on_a_node_whose_stale_metadata_lacks_the_topic() {
     let StaleNode {
         cluster,
         leader,
@@ -134,7 +134,7 @@ async fn group_on_other_node(cluster: &Cluster, leader: NodeId) -> (&'static str
 }
 
 #[tokio::test]
-async fn a_coordinator_without_a_link_to_the_metadata_leader_commits_at_the_first_attempt() {
+async fn an_offset_commit_succeeds_while_the_coordinator_is_cut_off_from_the_metadata_leader() {
     for (fault, link) in [("cut", ".."), ("reset", "=")] {
         let cluster = Cluster::up(Data::Ephemeral).await;
         cluster.run("topic create orders").await;
@@ -154,7 +154,7 @@ async fn a_coordinator_without_a_link_to_the_metadata_leader_commits_at_the_firs
 }
 
 #[tokio::test]
-async fn a_coordinator_behind_a_cut_link_returns_no_stale_offset_for_a_recreated_topic() {
+async fn a_coordinator_cut_off_from_the_controller_returns_no_old_offset_of_a_recreated_topic() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.run("topic create orders").await;
     let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();

@@ -342,7 +342,7 @@ async fn transactions_are_atomic_across_aborts_fencing_coordinator_failover_and_
 }
 
 #[tokio::test]
-async fn a_transaction_ends_after_its_topic_was_created_again_with_fewer_partitions() {
+async fn an_open_transaction_on_deleted_partitions_does_not_block_the_next_producer() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     Producer::start(&cluster).await.write("open").await.unwrap();
@@ -354,7 +354,7 @@ async fn a_transaction_ends_after_its_topic_was_created_again_with_fewer_partiti
 }
 
 #[tokio::test]
-async fn a_producer_aborts_and_continues_after_a_timeout() {
+async fn a_producer_can_abort_a_timed_out_transaction_and_commit_the_next_one() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     let mut producer = Producer::with_timeout(&cluster, 3000).await;
@@ -409,7 +409,7 @@ async fn restart_with_damage(cluster: &Cluster, bytes: &[u8]) {
 }
 
 #[tokio::test]
-async fn a_transaction_whose_marker_is_lost_is_not_committed_with_the_next_one() {
+async fn a_transaction_whose_abort_marker_is_lost_is_not_committed_with_the_next_transaction() {
     let cluster = Cluster::up(Data::Kept).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     keep_one_replica(&cluster, TOPIC).await;
@@ -428,7 +428,7 @@ async fn a_transaction_whose_marker_is_lost_is_not_committed_with_the_next_one()
 }
 
 #[tokio::test]
-async fn a_transaction_that_its_coordinator_has_lost_is_aborted() {
+async fn an_open_transaction_is_aborted_if_log_damage_erases_its_state_on_the_coordinator() {
     let settings = ["transaction.state.log.num.partitions=1"];
     let cluster = Cluster::up_with(Data::Kept, &settings).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;

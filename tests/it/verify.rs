@@ -169,7 +169,7 @@ async fn verify(bytes: &[u8]) -> CommandResult {
 }
 
 #[tokio::test]
-async fn a_valid_history_passes() {
+async fn the_verify_command_accepts_a_recorded_run_without_violations() {
     let data = verify(&stored(RECORDS)).await.data();
     assert_eq!(data["verdict"], "pass", "{data:#}");
     assert_eq!(data["seed"], 7);
@@ -186,7 +186,7 @@ async fn a_valid_history_passes() {
 }
 
 #[tokio::test]
-async fn verify_fails_a_history_with_a_lost_record_and_prints_the_evidence() {
+async fn the_verify_command_fails_and_prints_evidence_if_a_recorded_run_lost_a_record() {
     let ran = verify(&stored(RECORDS - 1)).await;
     assert_eq!(ran.code, Some(1), "{ran}");
     assert_eq!(ran.envelope["status"], "error", "{ran}");
@@ -207,7 +207,7 @@ async fn verify_fails_a_history_with_a_lost_record_and_prints_the_evidence() {
 }
 
 #[tokio::test]
-async fn a_history_without_its_end_is_inconclusive() {
+async fn the_verify_command_is_inconclusive_if_the_history_file_lacks_its_last_line() {
     let file = String::from_utf8(stored(RECORDS)).unwrap();
     let cut = file.trim_end().rsplit_once('\n').unwrap().0.to_owned() + "\n";
     let ran = verify(cut.as_bytes()).await;
@@ -219,7 +219,7 @@ async fn a_history_without_its_end_is_inconclusive() {
 
 /// The history of a killed scenario ends early, when nodes may still have different states.
 #[tokio::test]
-async fn a_truncated_history_reports_no_violation() {
+async fn the_verify_command_reports_a_truncated_history_as_inconclusive() {
     let file = String::from_utf8(stored(RECORDS - 1)).unwrap();
     let is_last_word =
         |line: &&str| line.starts_with("{\"closed\"") || line.starts_with("{\"end\"");
@@ -291,7 +291,7 @@ async fn verify_rejects_an_invalid_or_missing_history_file_with_the_reason() {
 }
 
 #[tokio::test]
-async fn an_older_history_names_the_checks_for_which_it_has_no_evidence() {
+async fn the_verify_command_lists_the_checks_for_which_an_old_history_file_lacks_data() {
     let history = include_bytes!("../corpus/clean-startup-without-progress.jsonl");
     let ran = verify(history).await;
     assert_eq!(ran.code, Some(7), "{ran}");

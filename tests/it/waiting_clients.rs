@@ -119,7 +119,7 @@ async fn waiting_fetches_do_not_shrink_the_response_of_another_consumer() {
 }
 
 #[tokio::test]
-async fn clients_that_read_no_response_do_not_stop_another_consumer() {
+async fn clients_that_stop_reading_their_fetch_responses_do_not_block_other_consumers() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let leader = filled(&cluster).await;
     let requests = vec![everything(Duration::ZERO, 0); 20];

@@ -57,7 +57,7 @@ fn fault(history: &History) -> Micros {
 }
 
 #[test]
-fn consumers_that_stall_after_the_kill_do_not_pass() {
+fn the_progress_check_does_not_pass_if_consumers_stall_after_the_leader_is_killed() {
     is_not_served(|history| {
         let fault = fault(history);
         for read in history.reads.iter_mut().filter(|read| read.sent > fault) {
@@ -69,7 +69,7 @@ fn consumers_that_stall_after_the_kill_do_not_pass() {
 }
 
 #[test]
-fn a_history_without_a_successful_commit_does_not_pass() {
+fn the_checker_does_not_pass_a_run_in_which_no_offset_commit_succeeded() {
     is_not_served(|history| {
         for commit in &mut history.commits {
             commit.outcome = CommitOutcome::Unknown { why: String::new() };
@@ -78,7 +78,7 @@ fn a_history_without_a_successful_commit_does_not_pass() {
 }
 
 #[test]
-fn a_partition_without_acks_after_the_kill_does_not_pass() {
+fn the_checker_does_not_pass_a_run_in_which_a_partition_acks_nothing_after_a_node_kill() {
     is_not_served(|history| {
         let fault = fault(history);
         let late = history
@@ -95,7 +95,7 @@ fn a_partition_without_acks_after_the_kill_does_not_pass() {
 }
 
 #[test]
-fn an_ack_gap_of_eight_seconds_after_a_restart_is_a_violation() {
+fn the_progress_check_fails_if_acks_stop_for_eight_seconds_after_a_restart() {
     fails("leader-failover", Invariant::Progress, |history| {
         let returned = history.faults[0].ended.unwrap();
         for attempt in history
@@ -121,14 +121,14 @@ fn a_consumer_or_group_that_skips_the_first_records_is_a_violation() {
 }
 
 #[test]
-fn an_ack_without_a_majority_is_a_violation() {
+fn the_checker_reports_a_record_acked_while_a_majority_of_nodes_was_down() {
     fails("leader-failover", Invariant::AckedIsDurable, |history| {
         history.faults[0].began.nodes = vec![NodeId(1), NodeId(2)];
     });
 }
 
 #[test]
-fn two_owners_of_a_partition_are_a_violation() {
+fn the_checker_reports_two_group_members_that_read_one_partition_in_the_same_generation() {
     fails(
         "leader-failover",
         Invariant::OneOwnerPerGeneration,
@@ -146,7 +146,7 @@ fn two_owners_of_a_partition_are_a_violation() {
 }
 
 #[test]
-fn a_final_offset_from_a_rejected_commit_is_a_violation() {
+fn the_checker_fails_if_a_groups_final_offset_comes_from_a_rejected_commit() {
     fails("leader-failover", Invariant::CommittedOffsets, |history| {
         let last = history.committed.last().unwrap().clone();
         let own = history
@@ -231,7 +231,7 @@ fn consuming_part_of_a_transaction_is_a_violation() {
 }
 
 #[test]
-fn skipping_a_committed_transaction_is_a_violation() {
+fn the_order_check_fails_if_a_consumer_skips_a_committed_transaction() {
     fails("transactions", Invariant::Order, |history| {
         let (place, _) = transaction(history, &TransactionOutcome::Committed);
         let batches = history.transactions[place].values.clone();
@@ -252,7 +252,7 @@ fn show_at_the_end(history: &mut History, records: &[(i64, ValueId)]) {
 }
 
 #[test]
-fn a_read_committed_consumer_that_goes_back_is_a_violation() {
+fn the_checker_reports_a_read_committed_consumer_whose_offsets_move_backward() {
     fails("transactions", Invariant::Order, |history| {
         let (_, batch) = transaction(history, &TransactionOutcome::Committed);
         show_at_the_end(history, &batch);
@@ -260,7 +260,7 @@ fn a_read_committed_consumer_that_goes_back_is_a_violation() {
 }
 
 #[test]
-fn consuming_an_aborted_transaction_with_unknown_outcome_is_a_violation() {
+fn the_checker_detects_a_read_of_aborted_records_even_if_the_abort_was_not_confirmed() {
     fails("transactions", Invariant::ReadCommitted, |history| {
         let (place, batch) = transaction(history, &TransactionOutcome::Aborted);
         history.transactions[place].outcome = TransactionOutcome::Unknown { why: String::new() };
@@ -269,7 +269,7 @@ fn consuming_an_aborted_transaction_with_unknown_outcome_is_a_violation() {
 }
 
 #[test]
-fn missing_final_offsets_are_inconclusive() {
+fn the_verdict_is_inconclusive_if_a_committed_offset_was_not_fetched_at_the_end() {
     is_inconclusive("leader-failover", "the committed offset of", |history| {
         let healed = history.healed.unwrap();
         history
@@ -279,7 +279,7 @@ fn missing_final_offsets_are_inconclusive() {
 }
 
 #[test]
-fn a_history_that_lacks_an_expectation_of_its_scenario_is_inconclusive() {
+fn the_verdict_is_inconclusive_if_a_run_recorded_fewer_checks_than_its_scenario_needs() {
     for scenario in ["clean-startup", "leader-failover", "metadata-persistence"] {
         is_inconclusive(scenario, "expectations", |history| {
             drop(history.expectations.pop());
@@ -288,7 +288,7 @@ fn a_history_that_lacks_an_expectation_of_its_scenario_is_inconclusive() {
 }
 
 #[test]
-fn a_missing_final_search_is_inconclusive() {
+fn the_verdict_is_inconclusive_if_one_node_was_not_searched_at_the_end_of_the_run() {
     is_inconclusive("search-after-failover", "did not search all", |history| {
         history
             .searches
@@ -297,7 +297,7 @@ fn a_missing_final_search_is_inconclusive() {
 }
 
 #[test]
-fn a_missing_final_read_committed_fetch_is_inconclusive() {
+fn the_verdict_is_inconclusive_if_a_partition_lacks_its_final_read_committed_fetch() {
     is_inconclusive(
         "transactions",
         "was not read with read_committed",
@@ -308,14 +308,14 @@ fn a_missing_final_read_committed_fetch_is_inconclusive() {
 }
 
 #[test]
-fn unread_replicas_of_a_deleted_topic_are_inconclusive() {
+fn the_verdict_is_inconclusive_if_the_replicas_of_a_deleted_topic_were_not_read() {
     is_inconclusive("clean-startup", "was not read at the end", |history| {
         history.replicas.retain(|copy| copy.partition != ORDERS);
     });
 }
 
 #[test]
-fn missing_transaction_reads_or_searches_are_inconclusive() {
+fn the_verdict_is_inconclusive_if_required_search_or_read_committed_results_are_missing() {
     is_inconclusive("search-after-failover", "search", |history| {
         history.searches.clear();
     });
@@ -325,7 +325,7 @@ fn missing_transaction_reads_or_searches_are_inconclusive() {
 }
 
 #[test]
-fn a_failover_history_without_a_client_that_commits_offsets_is_inconclusive() {
+fn the_failover_verdict_is_inconclusive_if_no_client_commits_offsets() {
     is_inconclusive("leader-failover", "has no group commits", |history| {
         history
             .spans
@@ -334,7 +334,7 @@ fn a_failover_history_without_a_client_that_commits_offsets_is_inconclusive() {
 }
 
 #[test]
-fn an_old_history_without_data_on_client_progress_is_inconclusive() {
+fn the_verdict_is_inconclusive_for_an_old_history_format_without_client_progress_data() {
     is_inconclusive("leader-failover", "clients are served", |history| {
         history.header.limits = None;
         history.spans.clear();

@@ -26,7 +26,7 @@ struct Results {
 }
 
 #[test]
-fn no_history_with_an_illegally_mutated_response_passes() {
+fn the_checker_passes_no_history_in_which_a_random_mutation_made_a_response_invalid() {
     let seed = repeated_seed().unwrap_or_else(rand::random);
     let results = std::thread::scope(|scope| {
         let searches = SCENARIOS.map(|scenario| scope.spawn(move || search(scenario, seed)));

@@ -100,7 +100,8 @@ fn round_parser() -> impl TypedValueParser<Value = Round> {
     })
 }
 
-/// Tests the service. Fails if it or the cluster does not start; a failed round is part of the outcome.
+/// Runs the `crash-test` command: starts a cluster and tests the user's service against it under a series of faults.
+/// Fails if the cluster or the service does not start. A failed test is reported in the result, not as an error.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     // Removes the clusters of killed commands. An error is ignored: old clusters do no harm.
     drop(sweep(&user_dirs()));

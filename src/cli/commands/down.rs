@@ -42,7 +42,8 @@ pub struct Args {
     data_dir: Option<PathBuf>,
 }
 
-/// Rejects `down --all` with `--cluster`. clap's `conflicts_with` would reject `CHRONIK_CLUSTER`, too.
+/// Fails if the command line has both `down --all` and `--cluster`. This replaces clap's `conflicts_with`, which would
+/// also reject a cluster name from the environment variable `CHRONIK_CLUSTER`.
 pub fn check_conflict(matches: &clap::ArgMatches) -> Result<(), clap::Error> {
     let Some(down) = matches.subcommand_matches("down") else {
         return Ok(());

@@ -44,7 +44,8 @@ enum Shell {
     Dotenv,
 }
 
-/// Prints the client variables as a shell script. Fails if the cluster's spec cannot be loaded.
+/// Prints a shell script that sets the environment variables with which clients connect to the cluster. Fails if the
+/// cluster's saved configuration cannot be loaded.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     let variables = variables(&cluster.spec()?);

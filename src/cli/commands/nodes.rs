@@ -134,8 +134,8 @@ pub fn run_timed(printer: &Printer, action: NodeAction, args: &TimedArgs) -> Com
     act(printer, action, (&args.cluster, &args.select, args.lasting))
 }
 
-/// Runs `start`, `restart` or `resume`. Fails if the cluster is not running, or the supervisor cannot apply
-/// the action.
+/// Runs the `start`, `restart` or `resume` command on the selected nodes; these commands take no duration. Fails if the
+/// cluster is not running, or the supervisor cannot apply the action.
 pub fn run_untimed(printer: &Printer, action: NodeAction, args: &UntimedArgs) -> CommandResult {
     act(printer, action, (&args.cluster, &args.select, None))
 }

@@ -76,7 +76,7 @@ fn rows(args: &Args) -> Result<Vec<Row>, Failure> {
     Ok(rows)
 }
 
-/// The port plan that `up` tries first for a new cluster. Fails if its ports are out of range.
+/// Returns the ports that the `up` command tries first for the nodes of a new cluster. Fails if a port is out of range.
 pub fn default_plan() -> Result<PortPlan, Failure> {
     let nodes = usize::from(defaults::NODES);
     let first = plan(nodes, defaults::PORT_BASE, &SearchPortUse::On.into());

@@ -240,7 +240,8 @@ async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> 
     Ok(outcome)
 }
 
-/// `None` if the page would replace a file that is not an earlier verdict.
+/// Returns `report`, the default directory for the HTML report. Returns `None` if writing the report there would
+/// overwrite a file that is not an earlier report.
 pub fn default_directory() -> Option<&'static Path> {
     let directory = Path::new("report");
     let page = directory.join(verdict::PAGE);

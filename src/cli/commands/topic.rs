@@ -439,7 +439,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topic_create_falls_back_to_defaults_only_for_omitted_counts() {
+    fn creating_a_topic_falls_back_to_defaults_only_if_the_broker_rejects_an_omitted_value() {
         let rejected = |code| CallError::Broker {
             addr: ([127, 0, 0, 1], 1).into(),
             code: ErrorCode(code),

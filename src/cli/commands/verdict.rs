@@ -93,7 +93,8 @@ impl VerdictArgs {
     }
 }
 
-/// Prints the verdict on the recorded client traffic. Fails like [`check`].
+/// Runs the `verdict` command, which checks the recorded client traffic and reports the result. Fails if the cluster is
+/// not running or records no traffic, or its topics cannot be read.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let report = block_on(check(
         &args.cluster.choose(printer),
@@ -118,7 +119,8 @@ pub async fn check(
     })
 }
 
-/// Renders the verdict, and writes the HTML report to `directory`. A failed write becomes a warning.
+/// Converts the report of an application test into the command's output and exit code. If `directory` is set, also
+/// writes the HTML report, JUnit file and traffic recording there. A failed write only causes a warning.
 pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<&Path>) -> Outcome {
     let (mut page, mut warnings) = (None, Vec::new());
     if let Some(directory) = directory {
@@ -240,7 +242,8 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
     lines.join("\n")
 }
 
-/// Checks a stored recording again. Fails if it cannot be read or decoded.
+/// Reruns the checks on a saved recording of an application's Kafka traffic, and reports the result. Fails if the file
+/// cannot be read or decoded.
 pub fn verify(printer: &Printer, path: &Path) -> CommandResult {
     let name = path.display();
     let bytes = std::fs::read(path)

@@ -31,7 +31,8 @@ pub struct Args {
     history: PathBuf,
 }
 
-/// Checks a stored history. Fails if the file is unreadable or invalid; a violation is part of the outcome.
+/// Runs the `verify` command, which checks the recorded history of a test run for violations. Fails if the file is
+/// unreadable or invalid. Violations are reported in the `Ok` result.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.history.extension() == Some(verdict::RECORDING_EXTENSION.as_ref()) {
         return verdict::verify(printer, &args.history);

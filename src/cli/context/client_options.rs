@@ -46,8 +46,8 @@ enum ContainerAddress {
 }
 
 impl Timing {
-    /// The `--set` value that gives the nodes Kafka's timing. `None` for an external engine. For an external engine
-    /// other than Kafka, also warns that `--like` has no effect.
+    /// Translates `--like kafka` into the `--set` value that gives the built-in broker Kafka's timing. Returns `None`
+    /// for any other broker implementation, and warns that the flag has no effect unless that broker is Kafka itself.
     pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
         if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {

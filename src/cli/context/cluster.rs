@@ -45,8 +45,8 @@ impl ClusterNameArgs {
         Cluster { name }
     }
 
-    /// The cluster named by `--cluster`, by default `dev`. Commands that create clusters or delete
-    /// data use this function, because [`choose`](Self::choose) may return another cluster.
+    /// Returns the cluster named by `--cluster`, by default `dev`. Unlike [`choose`](Self::choose), it never
+    /// substitutes a running cluster for `dev`, so it is safe for commands that create clusters or delete data.
     pub fn named(&self) -> Cluster {
         let dev = || "dev".parse().expect("the name is valid");
         Cluster {
@@ -62,8 +62,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects to the supervisor of the running cluster. Fails if it is stopped, or not in
-    /// `CHRONIK_DATA_DIR`.
+    /// Connects to the cluster's supervisor process. Fails if the cluster is not running, or if `CHRONIK_DATA_DIR`
+    /// names a directory other than the cluster's.
     pub async fn connect(&self) -> Result<ClusterHandle, Failure> {
         self.require_in(environment::cluster_dir().as_deref())?;
         Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
@@ -123,8 +123,8 @@ impl Cluster {
         Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command("up -d"))
     }
 
-    /// Loads the cluster's spec. Fails if it cannot be loaded, or the engine lacks `capability`. `command` is
-    /// the subcommand to name in that error.
+    /// Loads the cluster's configuration and checks that its broker implementation supports `capability`. Fails if
+    /// either step does. The error for a missing capability names the subcommand `command`.
     pub fn spec_with(&self, capability: Capability, command: &str) -> Result<ClusterSpec, Failure> {
         let spec = self.spec()?;
         if spec.engine.has(capability) {
@@ -156,7 +156,8 @@ impl Cluster {
         Ok(select.choose(self.name.as_str(), spec.nodes(), leader)?)
     }
 
-    /// A `chronik-dev` command line for this cluster, for use in hints.
+    /// Formats a `chronik-dev` command line that targets this cluster, to suggest to the user. `words` is the
+    /// subcommand with its arguments.
     pub fn command(&self, words: &str) -> String {
         command(self.name.as_str(), words)
     }

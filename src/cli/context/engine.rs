@@ -26,7 +26,8 @@ pub struct EngineArgs {
 }
 
 impl EngineArgs {
-    /// The selected engine; `None` without `--engine`. Fails if it is unknown, invalid or not installed.
+    /// Returns the broker implementation that `--engine` selects, or `None` without that flag. Fails if the
+    /// implementation is unknown, has an invalid definition, or is not installed.
     pub fn installed(&self, printer: &Printer) -> Result<Option<Engine>, Failure> {
         let has_path = self.paths.engine_home.is_some() || self.paths.engine_bin.is_some();
         if has_path && self.engine.is_none() {
@@ -74,8 +75,8 @@ pub struct EnginePaths {
 }
 
 impl EnginePaths {
-    /// Reads an engine's file, and finds its home and its program on this machine. Fails if the file is
-    /// invalid, or one of them is missing.
+    /// Loads the definition of the broker implementation `name`, and locates its installation directory and executable.
+    /// Fails if the definition file is invalid, or the directory or executable is missing.
     pub fn installed(&self, name: &str) -> Result<Engine, Failure> {
         if name == Engine::OWN_NAME {
             return Ok(Engine::Own);
@@ -158,8 +159,8 @@ impl EnginePaths {
     }
 }
 
-/// Loads the definition of an engine that runs elsewhere, without looking for its program on this machine.
-/// Fails if its engine file is missing or invalid.
+/// Loads the definition of the broker implementation `name` for a remote cluster, so its program need not be installed
+/// on this machine. Fails if the definition file is missing or invalid.
 pub fn remote(name: &str) -> Result<Engine, Failure> {
     if name == Engine::OWN_NAME {
         return Ok(Engine::Own);
@@ -167,7 +168,8 @@ pub fn remote(name: &str) -> Result<Engine, Failure> {
     Ok(Engine::External(Arc::new(read(name)?)))
 }
 
-/// Parses a built-in engine file, or the file at the path `name`. Fails if it is missing or invalid.
+/// Loads an engine file, which describes how to run an external broker such as Apache Kafka. `name` is a built-in
+/// engine or a file path. Fails if the file is missing or invalid.
 pub fn read(name: &str) -> Result<ExternalEngine, Failure> {
     let example = "chronik-dev engine show kafka prints a complete engine file";
     let text = match BUILT_IN.iter().find(|(known, _)| *known == name) {

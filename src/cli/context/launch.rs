@@ -57,7 +57,7 @@ pub async fn detach(launched: SupervisorProcess) -> Result<(), Failure> {
     detached.map_err(|source| Failure::system("cannot detach from the cluster", &source))
 }
 
-/// The outcome for a cluster that is ready, with the READY line.
+/// Builds the command output that reports a ready cluster: the status as JSON, and the `READY` line as text.
 pub fn reached(status: &ClusterStatus) -> Outcome {
     Outcome::new(render::to_json(status)).with_text(ready_line(status))
 }

@@ -45,8 +45,9 @@ pub struct Target {
 }
 
 impl TargetArgs {
-    /// Finds the brokers' addresses for a command that deletes data, so never falls back from `dev` to another
-    /// cluster. Fails if `--bootstrap` is invalid or, without it, the cluster is not running.
+    /// Finds the broker addresses from `--bootstrap` or `--cluster` (default `dev`). It never substitutes a running
+    /// cluster for `dev`, so it is safe for commands that delete data. Fails if `--bootstrap` is invalid or the
+    /// selected cluster is not running.
     pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
         match self.bootstrap {
             Some(_) => self.resolve(printer).await,
@@ -115,7 +116,8 @@ impl Target {
         }
     }
 
-    /// The error if no broker answers. It lists the reasons, unless the cluster is stopped.
+    /// Builds the error to show when no broker responds, with the failed calls in `reasons` as details. For a stopped
+    /// cluster, returns the plain "not running" error instead.
     pub fn silent(&self, reasons: &[CallError]) -> Failure {
         let Some(cluster) = &self.cluster else {
             let failure = Failure::new(Exit::NoCluster, "NOT_RUNNING", "no broker answers")
@@ -149,7 +151,8 @@ impl Target {
         }
     }
 
-    /// The error if a broker returned an error or did not answer. `doing` completes "cannot ...".
+    /// Converts a failed broker request into a CLI error, with a hint if one applies. `doing` names the attempted
+    /// action; the message is "cannot {doing}".
     pub fn refused(&self, doing: &str, error: &CallError) -> Failure {
         let (code, hint) = match error.code().map(|code| code.0) {
             Some(3) => ("NO_TOPIC", Some(self.command("topic list"))),
@@ -230,7 +233,8 @@ impl Target {
             .hint(self.command(&format!("topic describe {topic}")))
     }
 
-    /// Hint for brokers that do not answer. `status` works only for chronik-dev clusters.
+    /// Returns the advice to show when brokers do not answer. For a chronik-dev cluster, it suggests the `status`
+    /// command. For other brokers, it suggests checking that they are running.
     pub fn status_hint(&self) -> String {
         match &self.cluster {
             Some(cluster) => {
@@ -241,7 +245,7 @@ impl Target {
         }
     }
 
-    /// Hint for a partition whose replicas are down.
+    /// Returns the hint that tells the user to start the nodes when a partition's replicas are down.
     pub fn replicas_down(&self) -> String {
         match &self.cluster {
             Some(cluster) => {
@@ -252,7 +256,8 @@ impl Target {
         }
     }
 
-    /// A `chronik-dev` command line for this cluster. The command must accept `--bootstrap`.
+    /// Builds the command line `chronik-dev WORDS` with the option that selects this cluster. `words` must be a
+    /// subcommand that accepts `--bootstrap`.
     pub fn command(&self, words: &str) -> String {
         if let Some(cluster) = &self.cluster {
             return cluster.command(words);

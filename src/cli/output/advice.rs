@@ -15,7 +15,8 @@ const WIPE_OTHERS: &str =
     "remove a cluster of `chronik-dev ls` with `down --wipe`, or choose ports: --port-base PORT";
 const PORTS: &str = "chronik-dev ports shows which process uses which port";
 
-/// A chronik-dev command for this cluster, as a user would type it.
+/// Formats a `chronik-dev` command line that targets `cluster`, to suggest to the user. `words` is the subcommand with
+/// its arguments.
 pub fn command(cluster: &str, words: &str) -> String {
     match cluster {
         "dev" if environment::default_cluster() == "dev" => format!("chronik-dev {words}"),
@@ -247,7 +248,7 @@ mod tests {
     use crate::supervisor::Selector;
 
     #[test]
-    fn hints_name_the_selected_cluster() {
+    fn commands_suggested_in_error_hints_name_the_cluster_unless_it_is_the_default() {
         let error = StartError::from(DirectoryError::Headless("blue".into()));
         let hints = error.with_advice(&"blue".parse().unwrap()).hints;
         let wipe = hints.iter().find(|hint| hint.contains("--wipe")).unwrap();
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn port_conflict_hints_suggest_other_ports_or_stopping_the_cluster_that_holds_the_port() {
+    fn a_port_conflict_error_suggests_how_to_free_or_avoid_the_port() {
         let conflict = |user: Option<&str>, stored: Option<&str>| PortConflict {
             taken: PortTaken {
                 port: 9092,

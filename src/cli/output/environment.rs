@@ -73,8 +73,8 @@ pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
     set(RUN_CLUSTERS).is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
 }
 
-/// The name and value of the environment variable that makes [`is_cluster_of_run`] true for `cluster` in a
-/// child process. Clusters of enclosing `run` commands stay in the value.
+/// Returns the environment variable (name and value) that tells a child process that `chronik-dev run` created
+/// `cluster`. If `run` commands are nested, the value also lists the outer clusters. [`is_cluster_of_run`] reads it.
 pub fn with_cluster_of_run(cluster: &str) -> (&'static str, String) {
     let outer = set(RUN_CLUSTERS).map(|names| names + " ");
     (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)

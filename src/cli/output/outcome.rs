@@ -100,7 +100,7 @@ impl Outcome {
         }
     }
 
-    /// Success of a command that has already printed all its output.
+    /// Returns the successful outcome of a command that has already printed all its output.
     pub fn printed() -> Self {
         Self {
             printed: true,
@@ -177,7 +177,8 @@ impl Failure {
         Self::new(Exit::Interrupted, "INTERRUPTED", "interrupted")
     }
 
-    /// A failed write to stdout. A closed pipe is no error: exit code 0 and no message.
+    /// Converts an error from writing to stdout into a CLI failure. A closed pipe results in exit code 0 and no
+    /// message.
     pub fn stdout(source: &std::io::Error) -> Self {
         if source.kind() == std::io::ErrorKind::BrokenPipe {
             return Self::new(Exit::Ok, Self::STDOUT_CLOSED, source.to_string());

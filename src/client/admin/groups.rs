@@ -37,7 +37,7 @@ impl Admin {
         Ok(offsets.filter(|found| found.offset >= 0).collect())
     }
 
-    /// Removes all members, as their session timeouts would.
+    /// Removes all members from a consumer group, without waiting for their sessions to time out.
     pub async fn remove_members(&self, group: &str) -> Result<(), CallError> {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
         let described = self.only(self.call(request).await?.groups)?;

@@ -118,7 +118,7 @@ async fn a_broker_error_is_returned_with_its_message() {
 }
 
 #[tokio::test]
-async fn a_response_without_the_requested_result_is_malformed() {
+async fn the_admin_client_rejects_a_create_topics_response_that_omits_the_requested_topic() {
     let (listener, addr) = listen().await;
     let serving = serve(listener, |_| {
         ResponseKind::CreateTopics(CreateTopicsResponse::default())

@@ -83,11 +83,11 @@ impl Connection {
         Ok(Self::over(addr, within(addr, timeout, connecting).await?))
     }
 
-    /// Connects and negotiates the API versions (KIP-35), as every Kafka client does. This also lifts the size
-    /// limit that a node applies until the first valid request.
+    /// Connects to a broker and negotiates the API versions (KIP-35). Large requests can follow, because this project's
+    /// brokers apply a lower size limit only until a connection's first valid request.
     ///
-    /// Fails if the broker is unreachable or a step exceeds `timeout`. Also fails, with a connect error, if the
-    /// [`BrokerProfile`] for `addr` expects another cluster id.
+    /// Fails if the broker is unreachable or a step exceeds `timeout`. Fails with a connect error if the broker's
+    /// cluster id is not the one that the [`BrokerProfile`] for `addr` expects.
     pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let (mut connection, profile) =
             (Self::connect(addr, timeout).await?, BrokerProfile::of(addr));

@@ -84,7 +84,7 @@ async fn a_wrong_correlation_id_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn a_response_with_an_invalid_frame_length_is_malformed() {
+async fn the_client_reports_an_invalid_frame_length_as_a_malformed_response() {
     for length in [-1, 3, i32::MAX] {
         let (client, mut broker) = pair().await;
         broker.write_all(&length.to_be_bytes()).await.unwrap();
@@ -152,7 +152,7 @@ async fn try_send_returns_busy_when_the_request_queue_is_full() {
 }
 
 #[tokio::test]
-async fn an_undecodable_response_body_is_malformed() {
+async fn the_client_reports_an_undecodable_response_body_as_a_malformed_response() {
     let (client, mut broker) = pair().await;
     let waiting = client.send(ask()).await.unwrap();
     let (_, _, correlation) = request(&mut broker).await;
@@ -207,7 +207,7 @@ async fn negotiated(profile: BrokerProfile) -> i16 {
 }
 
 #[tokio::test]
-async fn a_request_gets_the_highest_version_that_the_broker_and_its_profile_allow() {
+async fn the_client_uses_the_brokers_highest_api_version_up_to_a_configured_cap() {
     assert_eq!(negotiated(BrokerProfile::default()).await, 3);
     let capped = BrokerProfile {
         max_versions: [(ApiKey::DeleteTopics as i16, 2)].into(),

@@ -10,8 +10,8 @@ use crate::client::error::CallError;
 use crate::model::NodeId;
 
 impl Consumer {
-    /// Finds the start and end offsets of all partitions, and retries with fresh metadata. Fails on an error that
-    /// is not retriable, or once the lookup timeout (`ConsumerSettings::place_within`) has passed.
+    /// Looks up the start and end offsets of all partitions. After a retriable error, refreshes the metadata and tries
+    /// again. Fails on any other error, or once the timeout `ConsumerSettings::place_within` has passed.
     pub async fn find_offsets(&mut self) -> Result<(), ConsumeError> {
         let mut admins: BTreeMap<NodeId, Admin> = BTreeMap::new();
         let give_up = Instant::now() + self.settings.place_within;

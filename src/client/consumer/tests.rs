@@ -87,7 +87,7 @@ async fn the_consumer_continues_after_a_leader_change() {
 }
 
 #[tokio::test]
-async fn open_retries_after_a_leader_change() {
+async fn a_starting_consumer_retries_its_offset_lookup_after_a_leader_change() {
     let mut cluster = FakeCluster::start(3).await;
     cluster.topic("t", 3);
     for partition in 0..3 {
@@ -112,7 +112,7 @@ async fn open_retries_after_a_leader_change() {
 }
 
 #[tokio::test]
-async fn open_times_out_if_a_partition_leader_stays_down() {
+async fn opening_a_consumer_times_out_if_a_partition_leader_stays_down() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 2);
     cluster.kill(2).await;

@@ -158,8 +158,8 @@ pub fn range(
     shares
 }
 
-/// Removes the partitions in `kept`, which `owner` still owns, from the other members' assignments. Once the owner
-/// has revoked them, it starts another rebalance that reassigns them (KIP-429).
+/// Removes the partitions `kept` from the assignments of all members except `owner`, which has not revoked them yet. In
+/// a cooperative rebalance (KIP-429), `owner` revokes them first, and a second rebalance reassigns them.
 pub fn withhold(
     shares: &mut BTreeMap<String, MemberAssignment>,
     owner: &str,
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_withheld_until_its_owner_has_released_it() {
+    fn the_assignor_moves_a_partition_only_after_its_current_owner_has_released_it() {
         let mut shares = range(
             &members(&[("a", &["t"]), ("b", &["t"])]),
             &counts(&[("t", 4)]),
@@ -240,7 +240,7 @@ mod tests {
 
     /// As sent by kafka-python and the Java client: version 1 appends the owned partitions.
     #[test]
-    fn unknown_fields_of_a_newer_version_are_ignored() {
+    fn decoding_a_subscription_ignores_the_extra_fields_of_a_newer_version() {
         let later = b"\0\x01\0\0\0\x02\0\x01a\0\x01b\xff\xff\xff\xff\0\0\0\0";
         let topics = subscribed(Bytes::from_static(later)).unwrap();
         assert_eq!(topics, ["a", "b"]);
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_message_is_malformed() {
+    fn decoding_a_truncated_assignment_or_subscription_fails() {
         let assignment = assignment(&MemberAssignment::from([("t".to_owned(), vec![0])]));
         assert!((1..assignment.len()).all(|end| assigned(assignment.slice(..end), "t").is_err()));
         let subscription = subscription("t");

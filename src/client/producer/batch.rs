@@ -60,7 +60,8 @@ impl OpenBatch {
         self.builder.len() as u32
     }
 
-    /// When the first record was due to be sent, as passed to [`Self::push`]. `None` if the batch is empty.
+    /// Returns the scheduled send time of the batch's first record, as passed to [`Self::push`]. `None` if the batch is
+    /// empty.
     pub fn due_at(&self) -> Option<Instant> {
         self.due.first().map(|one| one.at)
     }

@@ -111,7 +111,7 @@ async fn queued_records_form_one_batch_per_partition() {
 }
 
 #[tokio::test]
-async fn one_per_request_batching_sends_each_record_in_its_own_batch() {
+async fn the_producer_can_be_configured_to_send_each_record_in_its_own_batch() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 2);
     let mut producer = open(&cluster, |s| s.batching = BatchingMode::OnePerRequest).await;
@@ -168,7 +168,7 @@ async fn a_leader_change_neither_loses_nor_duplicates_records() {
 }
 
 #[tokio::test]
-async fn an_append_whose_ack_was_lost_keeps_its_offset() {
+async fn a_batch_retried_after_the_broker_appended_it_keeps_its_original_offset() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
@@ -281,7 +281,7 @@ async fn without_retries_each_batch_is_sent_once() {
 }
 
 #[tokio::test]
-async fn lost_producer_state_is_reported_as_out_of_order_sequence() {
+async fn the_producer_reports_out_of_order_sequence_if_the_broker_loses_its_producer_state() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
@@ -343,7 +343,7 @@ async fn an_unknown_topic_is_an_error() {
 }
 
 #[tokio::test]
-async fn open_distinguishes_a_missing_producer_id_from_unreachable_brokers() {
+async fn opening_a_producer_distinguishes_a_refused_producer_id_from_unreachable_brokers() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 1);
     cluster.withhold_identities();

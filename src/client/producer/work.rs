@@ -83,8 +83,8 @@ pub fn produce_request(
         .with_topic_data(vec![topic])
 }
 
-/// Returns a future that waits up to `timeout` for a Produce response. It yields the response or error, with
-/// `batch_refs` and the connection's broker and number (`generation`).
+/// Returns a future that waits up to `timeout` for a Produce response. Its result also carries `broker`, `generation`
+/// and `batch_refs`, so that the caller can tell which connection and batches the response or error belongs to.
 pub fn landing(
     (broker, generation): (NodeId, u64),
     batch_refs: Vec<BatchRef>,
@@ -101,8 +101,8 @@ pub fn landing(
     })
 }
 
-/// Returns a future that connects to a broker. It yields the connection or error, with the broker and the
-/// connection's number (`generation`).
+/// Returns a future that connects to the broker at `addr` and yields the connection or the error. The result also
+/// carries `broker` and `generation`, which identify this connection attempt.
 pub fn dialing(
     (broker, generation): (NodeId, u64),
     addr: SocketAddr,

@@ -199,7 +199,8 @@ impl ConfigKey {
         }
     }
 
-    /// Fails if `value` is not allowed. The error lists the allowed values, with the reason if there is only one.
+    /// Checks that this config accepts `value`. If not, the error lists the allowed values. If only one value is
+    /// allowed, the error also explains why.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         if self.takes.accepts(value) {
             return Ok(());
@@ -343,7 +344,8 @@ impl ConfigLayers<'_> {
         topic.into_iter().chain(dynamic).chain([setting]).collect()
     }
 
-    /// The synonyms for `DescribeConfigs`. A topic's list includes the default only if the broker config has one.
+    /// Returns the values of `key` from each config source, which DescribeConfigs calls synonyms. For a topic, the
+    /// default value is included only if the corresponding broker config has a default.
     pub fn synonyms(&self, key: &ConfigKey) -> Vec<ConfigValue> {
         let mut values = self.values(key);
         let has_default = self.topic.is_none() || key.has_broker_default;
@@ -479,7 +481,8 @@ impl<'a> TopicConfigs<'a> {
         self.number("min.insync.replicas", default).min(replicas)
     }
 
-    /// The compression of stored batches, by its Kafka name; "producer" keeps that of the producer.
+    /// Returns the topic's `compression.type`. The value "producer" means that batches keep the codec that the producer
+    /// used.
     pub fn compression_type(&self) -> &str {
         let value = self.value("compression.type");
         value.map_or("producer", String::as_str)

@@ -236,7 +236,8 @@ fn not_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 }
 
 impl EngineFile {
-    /// Parses an engine file. Fails on invalid TOML, an unknown placeholder, or an invalid port or file name.
+    /// Parses the TOML file that describes how to run a broker implementation (an engine). Fails on invalid TOML, an
+    /// unknown template placeholder, or an invalid port or file name.
     pub fn parse(text: &str) -> Result<Self, LineError> {
         let file: Self = parse_toml(text)?;
         file.check_placeholders(text)?;
@@ -252,7 +253,7 @@ impl EngineFile {
         Ok(file)
     }
 
-    /// Whether any template of the file contains this placeholder.
+    /// Whether any template in this configuration file for an external broker contains `placeholder`.
     pub fn uses(&self, placeholder: &str) -> bool {
         let entries = self.lists.values().map(|list| &list.each);
         let mut names = self
@@ -262,7 +263,8 @@ impl EngineFile {
         names.any(|name| name == placeholder)
     }
 
-    /// Whether the engine's nodes have a port for `service`: a fixed one, or a placeholder in a template.
+    /// Whether the external broker that this file describes has a port for `service`. It has one if the file sets a
+    /// fixed port or uses the service's placeholder.
     pub fn has_port(&self, service: Service) -> bool {
         self.fixed_ports.contains_key(&service) || self.uses(service.name())
     }
@@ -323,14 +325,14 @@ mod tests {
     use crate::model::engine::BUILT_IN;
 
     #[test]
-    fn built_in_files_are_valid() {
+    fn the_bundled_definitions_of_external_brokers_parse() {
         for (name, text) in BUILT_IN {
             assert_eq!(EngineFile::parse(text).unwrap().name, name);
         }
     }
 
     #[test]
-    fn an_engine_file_error_reports_its_line_number() {
+    fn an_error_in_a_broker_definition_file_includes_the_line_number() {
         for (rest, line, message) in [
             ("capabilities = ['storage']", 3, "`ready-topics`"),
             ("comand = 1", 3, "unknown field `comand`"),

@@ -97,7 +97,8 @@ impl Engine {
         most.map_or(NODES, |most| NODES.min(most.get()))
     }
 
-    /// The highest request version to send, by API key. Lists only APIs that are capped below what the engine offers.
+    /// Returns, by API key, the highest request version to send to this broker implementation. Lists only the APIs for
+    /// which that is lower than the version that the broker advertises.
     pub fn max_versions(&self) -> BTreeMap<i16, i16> {
         self.file()
             .map(|file| file.max_versions.clone())
@@ -130,7 +131,8 @@ impl Engine {
         READY_TIMEOUT.max(self.progress_within())
     }
 
-    /// The longest outage that a client may see. An external engine sets this in its file; our own nodes use `own`.
+    /// Returns the longest outage that clients are allowed to see. For an external broker, the limit comes from the
+    /// file that describes it. For the built-in broker, the limit is `own`.
     pub fn outage(&self, own: Duration) -> Duration {
         self.file().map_or(own, |file| file.limits.outage)
     }

@@ -12,8 +12,8 @@ impl AppendOrder {
         self.0.as_ref().is_none_or(CancellationToken::is_cancelled)
     }
 
-    /// Takes the next place in the order. The future yields a guard once all earlier requests have enqueued their
-    /// appends. Later requests wait until that guard is dropped.
+    /// Queues a produce request behind the earlier ones, so that appends keep the request order. The future yields a
+    /// guard once all earlier requests have enqueued their appends. Later requests wait until that guard is dropped.
     pub fn next_turn(&mut self) -> impl Future<Output = DropGuard> + use<> {
         let own = CancellationToken::new();
         let (previous, guard) = (self.0.replace(own.clone()), own.drop_guard());
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_appends_only_after_the_previous_one_has_enqueued() {
+    fn a_request_waits_to_append_until_the_previous_request_has_queued_its_records() {
         let mut order = AppendOrder::default();
         let (first, mut second) = (order.next_turn(), order.next_turn().boxed());
         assert!((&mut second).now_or_never().is_none());

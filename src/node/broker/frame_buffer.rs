@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_declared_frame_length_allocates_no_memory() {
+    async fn the_frame_buffer_does_not_allocate_based_on_a_frames_length_prefix() {
         let mut buffer = FrameBuffer::new(100 << 20);
         let mut input: &[u8] = &(100u32 << 20).to_be_bytes();
         buffer.fill(&mut input).await.unwrap();

@@ -135,7 +135,8 @@ impl MemoryBudget {
 }
 
 impl MemoryPermit {
-    /// Whether this permit holds memory of a budget that is nearly used up.
+    /// Whether the shared memory budget that issued this permit is nearly used up. Always false for a permit that holds
+    /// no memory.
     pub fn is_scarce(&self) -> bool {
         let free = self.kilobytes.semaphore().available_permits();
         self.kilobytes.num_permits() > 0 && free * SCARCE_BELOW < self.total_kilobytes

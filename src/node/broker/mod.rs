@@ -61,9 +61,9 @@ impl Broker {
         &self.stats
     }
 
-    /// Opens the Kafka port when `open` is true, sets `opened`, and serves until `stopped` is true.
-    /// Returns the reason for the end: the port cannot be bound, or the broker was stopped and has
-    /// finished its requests.
+    /// Serves Kafka clients until `stopped` becomes true and the pending requests have finished. Waits for `open` to
+    /// become true before it binds the port, and then sets `opened`. Returns a message that says why it ended: it was
+    /// stopped, or the port could not be bound.
     pub async fn run(
         self,
         mut open: watch::Receiver<bool>,

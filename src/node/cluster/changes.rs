@@ -262,7 +262,8 @@ impl Cluster {
         })
     }
 
-    /// Builds the metadata of new partitions from their replica lists. Fails if a list is empty.
+    /// Builds the metadata of new partitions from their replica lists. Prefers a replica among the `live` nodes to
+    /// initialize each Raft group. Fails if a list is empty.
     pub fn partition_images(
         &self,
         replicas: Vec<Vec<NodeId>>,
@@ -372,7 +373,7 @@ pub fn too_many_partitions(requested: usize, have: usize, max: usize) -> ApiErro
     ApiError::new(ResponseError::InvalidPartitions, message)
 }
 
-/// The error for an outcome that the proposed command cannot have.
+/// Builds the `UnknownServerError` for a response of the metadata Raft group that does not fit the proposed command.
 pub fn unexpected() -> ApiError {
     let message = "unexpected response from the metadata group";
     ApiError::new(ResponseError::UnknownServerError, message)

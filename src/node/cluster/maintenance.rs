@@ -20,8 +20,11 @@ use crate::node::metadata::Command;
 /// Timeout of a metadata change. A later tick proposes a failed change again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Announces leaders and sends the `ticks` that trigger the periodic work of all replicas, until the node shuts down. A
-/// metadata leader is announced only once `noop_term` shows that it has committed the first entry of its term.
+/// Runs until the node shuts down, announcing Raft leaders to its peers and sending the `ticks` that trigger each
+/// replica's periodic work.
+///
+/// A metadata leader is announced only after it has committed the first entry of its term. `noop_term` holds the latest
+/// term for which that has happened.
 pub async fn run_node_maintenance(
     cluster: Cluster,
     ticks: watch::Sender<u64>,

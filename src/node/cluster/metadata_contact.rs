@@ -84,8 +84,9 @@ fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Waits until the recently deleted topics that match `is_wanted` can no longer commit records. They can while a
-    /// majority of their voters has not applied the deletion. Waits at most [`defaults::FENCING_TIMEOUT`].
+    /// Waits until the recently deleted topics that match `is_wanted` can no longer commit records. A partition can
+    /// still commit until a majority of its voters has applied the deletion. Waits at most
+    /// [`defaults::FENCING_TIMEOUT`].
     pub async fn wait_until_closed(&self, is_wanted: impl Fn(&TopicImage) -> bool) {
         let image = self.image();
         for deleted in &image.recently_deleted {
@@ -151,8 +152,10 @@ impl Cluster {
             .is_some()
     }
 
-    /// Like [`Self::confirm_metadata`], but gets the leader's read index through a peer. Returns whether it succeeded.
-    /// Does not unfence this node, because the metadata leader still cannot replicate to it.
+    /// Waits until this node has applied all committed metadata, and returns whether it has. Gets the read index
+    /// through a peer, for when the metadata leader is not directly reachable.
+    ///
+    /// A fenced node stays fenced, because the leader still cannot replicate to it.
     pub async fn confirm_metadata_through_peer(&self) -> bool {
         let last_known = self.context.leaders.get(GroupId::METADATA);
         let Some(peer) = last_known.and_then(|info| self.peer_reaching(info.leader?)) else {
@@ -172,7 +175,8 @@ impl Cluster {
             .await
     }
 
-    /// Retries [`Self::confirm_metadata`] for up to `timeout` (at least one tick). Returns whether it succeeded.
+    /// Waits until this node has applied all committed metadata, and returns whether it has. Retries for up to
+    /// `timeout`, which is raised to at least [`defaults::TICK_EVERY`].
     pub async fn confirm_metadata_within(&self, timeout: Duration) -> bool {
         let (mut leaders, mut ticks) = (self.watch_leaders(), self.context.ticks.clone());
         let confirmed = async {

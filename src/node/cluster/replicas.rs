@@ -222,8 +222,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a Raft group on its log. The caller adds it to the node's groups. Fails if the newest
-    /// snapshot cannot be restored or openraft does not start.
+    /// Starts this node's replica of the Raft group `id` on `log`. The caller must add the result to the node's table
+    /// of Raft groups. Fails if the newest snapshot cannot be restored or openraft does not start.
     pub async fn start_group(
         &self,
         id: GroupId,

@@ -43,8 +43,8 @@ struct LocalShard<M: StateMachine> {
 }
 
 impl<M: StateMachine> HostedCoordinators<M> {
-    /// Creates this node's set of coordinators for `topic`. `create` builds a coordinator's empty state. Each starts
-    /// later, with its first request or with [`HostedCoordinators::all`].
+    /// Creates this node's set of coordinators for the partitions of `topic`. `create` builds a coordinator's empty
+    /// state. A coordinator starts only on its first request, or when [`HostedCoordinators::all`] is called.
     pub fn new(cluster: Cluster, topic: InternalTopic, create: fn(&Cluster) -> M) -> Self {
         Self {
             cluster,
@@ -123,8 +123,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
             .collect()
     }
 
-    /// All coordinators on this node. Starts those of new partitions, and stops those of partitions
-    /// that are gone.
+    /// Returns this node's coordinators, one for each local replica of the internal topic. First starts coordinators
+    /// for new replicas, and stops those whose replica is gone.
     pub fn all(&self) -> Vec<LocalCoordinator<M>> {
         let mut hosted = self.cluster.hosted();
         hosted.retain(|replica| replica.topic() == self.topic.name);

@@ -62,7 +62,8 @@ impl Announcer {
         }
     }
 
-    /// Records the current log end. It is sent with the next regular announcement, not at once.
+    /// Updates the log end offset that this leader announces to its peers. They receive it with the next periodic
+    /// announcement, not immediately.
     pub fn update_log_end(&self) {
         if let Some(last) = self.last.clone() {
             self.gossip.leaders.record(LeaderInfo {

@@ -34,7 +34,7 @@ impl GossipSender {
         self.send_to_all(&GossipMessage::Leaders(vec![info]));
     }
 
-    /// Repeats this node's announcements, in one message per peer.
+    /// Resends this node's announcements of which Raft groups it leads or has stopped leading, in one message per peer.
     pub fn announce_all(&self) {
         self.send_to_all(&GossipMessage::Leaders(self.leaders.own(self.boot)));
     }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announcement_of_a_stale_term_is_handled_as_a_report_of_a_lost_leader() {
+    fn a_peer_that_claims_leadership_in_a_stale_term_is_treated_as_knowing_no_leader() {
         let (log_ends, mut queue) = mpsc::channel(1);
         let leaders = LeaderTable::default();
         let receiver = GossipReceiver {

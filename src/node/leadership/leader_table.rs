@@ -90,8 +90,9 @@ impl LeaderTable {
         self.0.borrow().get(&group).map_or(0, |info| info.term)
     }
 
-    /// The latest announcement of each group, if the process `boot` made it. Includes step-downs: they must be repeated
-    /// too, or a peer that missed one would wait for the old leader forever.
+    /// Returns the current leader announcements that were made by the node process with the id `boot`, for resending to
+    /// peers. Includes announcements of stepping down, because a peer that missed one would wait for the old leader
+    /// forever.
     pub fn own(&self, boot: BootId) -> Vec<LeaderInfo> {
         let leaders = self.0.borrow();
         let own = leaders.values().filter(|info| info.boot == boot);
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_stepped_down_is_not_restored_in_the_same_term() {
+    fn the_table_ignores_a_late_announcement_of_a_leader_that_stepped_down_in_that_term() {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(0, 5));
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_down_is_announced_until_another_node_leads() {
+    fn a_former_leader_keeps_announcing_its_step_down_until_another_node_leads() {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(0, 5));
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_wakes_the_watchers_but_a_new_log_end_does_not() {
+    fn the_leader_table_notifies_watchers_of_a_new_leader_but_not_of_a_new_log_end_offset() {
         let leaders = LeaderTable::default();
         let mut changes = leaders.watch();
         leaders.record(info(1, 5));
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_invalidates_a_leaders_announcement() {
+    fn a_leader_table_entry_becomes_invalid_when_the_leader_restarts() {
         let me = (NodeId(2), BootId(1));
         let mut peers = PeerTable::default();
         let peer = PeerState {

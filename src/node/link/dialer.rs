@@ -103,8 +103,8 @@ async fn use_control(state: &Arc<SharedLinks>, link: &PeerLink, stream: Establis
     state.apply(peer, PeerEvent::DialedLost { reason });
 }
 
-/// Opens the bulk connection when a call needs it, and closes it after [`tuning::BULK_IDLE`]
-/// without a call.
+/// Runs forever and manages the separate connection to `peer` for large transfers. Opens the connection when a request
+/// needs it, and closes it after [`tuning::BULK_IDLE`] without requests.
 pub async fn maintain_bulk_stream(state: Arc<SharedLinks>, peer: NodeId) {
     let link = &state.links[&peer];
     loop {
@@ -281,9 +281,8 @@ impl Backoff {
         pause.mul_f64(rand::random_range(0.5..1.0))
     }
 
-    /// Returns the pause before the next connection attempt. `lasted` is the duration of the last
-    /// stream or failed attempt. If it was at least [`tuning::NO_PAUSE_AFTER`], there is no pause;
-    /// otherwise a pause prevents a busy loop.
+    /// Returns how long to wait before reconnecting. `lasted` is the duration of the last connection or failed attempt.
+    /// If that is at least [`tuning::NO_PAUSE_AFTER`], the backoff resets and the wait is zero.
     pub fn after(&mut self, lasted: Duration) -> Duration {
         if lasted < tuning::NO_PAUSE_AFTER {
             return self.next();

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_keeps_its_method_and_group() {
+    fn the_rpc_method_and_raft_group_id_round_trip_through_a_frame() {
         let group = GroupId::partition(TopicId::random(), 7);
         for method in [PeerMethod::Append, PeerMethod::Broker] {
             let frame = message(Kind::Request, 3, method, group, Bytes::from_static(b"x"));

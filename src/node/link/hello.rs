@@ -105,7 +105,8 @@ impl LocalIdentity {
         hello.encode_to_vec()
     }
 
-    /// Adds this node's HELLO to the gRPC metadata of a request or response.
+    /// Adds the handshake message that identifies this node to the peer `to`. The message goes into the gRPC metadata
+    /// of a request or response.
     pub fn add_hello(
         &self,
         to: NodeId,
@@ -133,8 +134,8 @@ impl LocalIdentity {
         Ok(hello)
     }
 
-    /// Checks the HELLO in the response of the node `dialed`. Fails if it is missing or malformed,
-    /// has the wrong cluster id or secret, or comes from another node.
+    /// Validates the handshake response of the peer `dialed`, and returns the peer's identity. Fails if the handshake
+    /// data is missing or malformed, has the wrong cluster id or secret, or comes from another node.
     pub fn check_response(
         &self,
         dialed: NodeId,
@@ -182,8 +183,8 @@ impl LocalIdentity {
     }
 }
 
-/// Returns the encoded HELLO in the gRPC metadata of a request or response. Fails if it is missing or
-/// not base64.
+/// Extracts the peer's encoded handshake message from the gRPC metadata of a request or response. Fails if the message
+/// is missing or not base64.
 pub fn from_metadata(metadata: &MetadataMap) -> Result<Bytes, HelloError> {
     let hello = metadata.get_bin(METADATA_KEY);
     let hello = hello.ok_or(HelloError::Malformed("it is missing"))?;
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_valid_hello_is_accepted() {
+    fn a_valid_peer_handshake_is_accepted() {
         let (one, two) = (identity(1, 5, "s"), identity(2, 5, "s"));
         let expected = PeerHello {
             node: NodeId(1),
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_from_the_wrong_node_is_an_error_with_both_ids() {
+    fn a_handshake_with_the_wrong_node_fails_and_names_the_expected_and_actual_ids() {
         let two = identity(2, 5, "s");
         let checked = two.check_response(NodeId(3), &metadata(&identity(1, 5, "s"), 2));
         let words = "node id mismatch: node-2 connected to node-1 instead of node-3";
@@ -259,21 +260,21 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_is_never_printed() {
+    fn the_debug_output_of_a_handshake_hides_the_cluster_secret() {
         let metadata = metadata(&identity(1, 5, "hush"), 2);
         assert!(metadata.get_bin(METADATA_KEY).unwrap().is_sensitive());
         assert!(!format!("{metadata:?}").contains("hush"));
     }
 
     #[test]
-    fn a_missing_hello_is_malformed() {
+    fn a_peer_handshake_without_a_hello_header_is_rejected_as_malformed() {
         let checked = from_metadata(&MetadataMap::new());
         assert_eq!(checked, Err(HelloError::Malformed("it is missing")));
     }
 
     proptest! {
         #[test]
-        fn random_bytes_are_never_accepted(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn the_peer_handshake_rejects_random_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             prop_assert!(identity(2, 5, "s").check_request(&bytes).is_err());
         }
     }

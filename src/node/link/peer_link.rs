@@ -60,8 +60,9 @@ impl PeerLink {
         lock(&self.control).clone()
     }
 
-    /// Returns the outgoing stream of a channel, and opens the bulk stream if necessary. Fails if there is no control
-    /// stream (the peer then counts as unreachable), or if the bulk stream cannot be opened.
+    /// Returns the RPC stream to the peer for `channel`. The stream for bulk data is opened on demand. Fails if it
+    /// cannot be opened, or if the stream for control messages is not connected, which means that the peer is
+    /// unreachable.
     pub async fn stream(&self, channel: Channel) -> Result<Arc<RpcStream>, LinkError> {
         let down = LinkError::Down(self.peer.id);
         let control = self.control().ok_or(down.clone())?;
@@ -92,7 +93,8 @@ impl PeerLink {
         }
     }
 
-    /// Records a failed attempt to open the bulk stream, and wakes the calls that wait for it.
+    /// Records a failed attempt to open the stream for bulk data to this peer. Wakes the RPCs that are waiting for that
+    /// stream.
     pub fn bulk_failed(&self) {
         self.bulk.send_modify(|bulk| bulk.failures += 1);
     }

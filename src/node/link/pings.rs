@@ -54,7 +54,8 @@ pub async fn is_ping_connection(stream: &TcpStream) -> io::Result<bool> {
     }
 }
 
-/// Sends every ping to a peer, and connects again when the connection ends.
+/// Sends this node's failure detector pings to `peer` in an endless loop. Reconnects with a backoff when the connection
+/// ends.
 pub async fn send(state: Arc<SharedLinks>, peer: NodeId) {
     let mut backoff = Backoff::default();
     loop {

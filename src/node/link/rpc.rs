@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_fails_pending_calls_and_rejects_new_ones() {
+    fn closing_an_rpc_stream_fails_pending_calls_and_rejects_new_ones() {
         let (stream, _sent) = stream();
         let mut call = Box::pin(request(&stream));
         assert!(call.as_mut().now_or_never().is_none());

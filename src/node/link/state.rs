@@ -67,7 +67,7 @@ impl TaskSpawner {
         }
     }
 
-    /// A spawner for the tasks of one connection. They can be cancelled without the other tasks.
+    /// Returns a child spawner for the tasks of one connection. Canceling the child does not cancel the parent's tasks.
     pub fn child(&self) -> Self {
         Self {
             cancel: self.cancel.child_token(),
@@ -80,7 +80,8 @@ impl TaskSpawner {
         &self.runtime
     }
 
-    /// Runs `task` on the runtime of the links until it finishes or is canceled.
+    /// Spawns `task` on the tokio runtime that serves the connections between nodes. It runs until it finishes or is
+    /// canceled.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let cancel = self.cancel.clone();
         let task = cancel.run_until_cancelled_owned(task);
@@ -98,8 +99,8 @@ where
 }
 
 impl SharedLinks {
-    /// Starts the thread of the ping connections. Must be called within a tokio runtime. Fails if the
-    /// thread or its runtime cannot be created.
+    /// Creates the state that all peer connections share, and starts the thread that handles pings. Must be called
+    /// within a tokio runtime. Fails if the thread or its runtime cannot be created.
     pub fn start(spec: &NodeSpec, boot: BootId) -> io::Result<Self> {
         let tasks = TaskSpawner::new();
         let ping_tasks = tasks.on(pings::start_thread(tasks.cancel.clone())?);
@@ -147,8 +148,8 @@ impl SharedLinks {
         effects.publish
     }
 
-    /// Logs a rejected HELLO. Equal rejections in a row are logged once, because the sender
-    /// retries.
+    /// Logs why a peer's handshake (HELLO) was rejected. Consecutive identical errors are logged only once, because the
+    /// peer keeps retrying.
     pub fn log_rejection(&self, error: &HelloError) {
         let error = error.to_string();
         let mut last = self.last_rejection.lock().expect("no holder panics");
@@ -158,8 +159,8 @@ impl SharedLinks {
         }
     }
 
-    /// Records a timestamp once per ping interval, to show that the main runtime is not stalled. Logs a warning if it
-    /// wakes at least [`tuning::NOTED_LATENESS`] late. Does not return.
+    /// Runs forever and records a timestamp once per ping interval, to show that the main tokio runtime is not stalled.
+    /// Logs a warning if the timer fires late by [`tuning::NOTED_LATENESS`] or more.
     pub async fn watch_main_threads(&self) {
         loop {
             let due = Instant::now() + defaults::PING_EVERY;

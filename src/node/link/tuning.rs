@@ -62,7 +62,7 @@ pub fn client(tasks: TaskSpawner) -> client::conn::http2::Builder<TaskSpawner> {
     builder
 }
 
-/// HTTP/2 settings of incoming connections: one stream each.
+/// Returns the HTTP/2 server builder for incoming peer connections. It allows one stream per connection.
 pub fn server(tasks: TaskSpawner) -> server::conn::http2::Builder<TaskSpawner> {
     let mut builder = server::conn::http2::Builder::new(tasks);
     builder

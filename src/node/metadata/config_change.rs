@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn list_configs_start_from_the_default_and_have_no_duplicates() {
+    fn appending_to_a_list_valued_config_extends_its_default_without_duplicates() {
         let mut topic = BTreeMap::new();
         let mut policy_after = |operation| {
             incremental(vec![("cleanup.policy", operation)]).apply(&mut topic);

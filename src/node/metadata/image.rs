@@ -82,8 +82,8 @@ impl TopicImage {
             .max(added.map_or(0, |partition| partition.added_at))
     }
 
-    /// The lowest producer id allocated after the topic's creation and after its last record loss. The topic may lack
-    /// batches of producers with lower ids.
+    /// Returns the lowest producer id for which the topic cannot have lost batches. Lower ids were allocated before the
+    /// topic was created or before it last lost records.
     pub fn first_remembered_producer(&self) -> i64 {
         let losses = self
             .partitions
@@ -136,8 +136,8 @@ pub struct DeletedTopic {
 }
 
 impl MetadataImage {
-    /// Adds the topics deleted since the image `before` to [`Self::recently_deleted`]. Keeps earlier deletions until
-    /// the fencing timeout has passed.
+    /// Records in [`Self::recently_deleted`] the topics that exist in the older metadata `before` but no longer in this
+    /// image. Each deletion stays listed for `FENCING_TIMEOUT`.
     pub fn note_deletions(&mut self, before: &Self, now: Instant) {
         let is_gone =
             |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);
@@ -192,7 +192,8 @@ impl MetadataImage {
         }
     }
 
-    /// The partition's record loss according to metadata; its count is 0 if there was none.
+    /// Returns how often the partition may have lost committed records, and the details of the latest loss. The count
+    /// is 0 if there was no loss.
     pub fn loss(&self, id: GroupId) -> RecordLoss {
         self.partition(id)
             .map(|partition| partition.loss)

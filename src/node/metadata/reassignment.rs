@@ -77,7 +77,7 @@ impl PartitionImage {
         added.unwrap_or(MemberId::new(node, 0))
     }
 
-    /// The assignment after the current move.
+    /// Returns the replicas that the partition will have once its ongoing reassignment completes.
     pub fn target(&self) -> Assignment {
         Assignment {
             replicas: without(&self.replicas, &self.reassignment.removing),
@@ -85,7 +85,7 @@ impl PartitionImage {
         }
     }
 
-    /// The assignment before the current move.
+    /// Returns the replica assignment that the partition had before its ongoing reassignment.
     pub fn original(&self) -> Assignment {
         self.reassignment.original.clone().unwrap_or_else(|| {
             let replicas = without(&self.replicas, &self.reassignment.adding);
@@ -98,7 +98,8 @@ impl PartitionImage {
         })
     }
 
-    /// Whether the target of the current move is the original assignment.
+    /// Returns whether the ongoing reassignment was canceled, which means that its target is the original replica list
+    /// again.
     pub fn is_move_cancelled(&self) -> bool {
         self.reassignment.original == Some(self.target())
     }
@@ -147,7 +148,8 @@ impl PartitionImage {
         self.extra_voter = target.extra_voter;
     }
 
-    /// Ends the move. Called when the members of the Raft group are those of the target.
+    /// Completes the partition's reassignment: the target replicas become its replicas. Called once the Raft group's
+    /// membership matches the target.
     pub fn end_move(&mut self) {
         let target = self.target();
         let stays = |node: &NodeId| target.nodes().any(|other| other == *node);
@@ -222,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_see_the_old_and_the_new_replicas_but_no_extra_voter() {
+    fn the_replica_list_in_a_reassignment_has_old_and_new_replicas_but_no_other_raft_voter() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
         partition.move_to(&assignment(&[4, 5], Some(1)), 7);
         assert_eq!(partition.replicas, ids(&[4, 5, 1, 2]));
@@ -252,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reassignment_in_the_older_format_keeps_its_raft_member_ids() {
+    fn a_reassignment_stored_without_raft_member_ids_uses_node_ids_instead() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
         partition.move_without_member_ids(&assignment(&[4, 2], Some(1)), 7);
         assert_eq!(partition.member(NodeId(4)), MemberId(4));
@@ -265,7 +267,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_member_leaves_during_a_move_and_a_cancellation_restores_the_original(
+        fn canceling_a_reassignment_restores_the_original_replicas_after_any_target_changes(
             original in any_assignment(),
             targets in prop::collection::vec(any_assignment(), 1..5),
         ) {

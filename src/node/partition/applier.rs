@@ -34,7 +34,8 @@ pub struct AppliedState {
 }
 
 impl PartitionApplier {
-    /// Returns the applier, and the handles through which other tasks read the state that it has applied.
+    /// Creates the state machine that applies a partition's committed Raft entries. Also returns the handles through
+    /// which other tasks read its offsets and producer state.
     pub fn new(log: GroupLog) -> (Self, AppliedState) {
         let machine = Self {
             producers: SharedProducers::default(),

@@ -22,11 +22,12 @@ use crate::node::storage::encode_log_start;
 const HIGH_WATERMARK: i64 = -1;
 
 impl Partition {
-    /// Deletes the records before `offset`, or all committed records if it is -1. Returns the log
-    /// start when every replica that this node reaches has stored it. A follower applies it within
-    /// milliseconds after that.
+    /// Deletes the records before `offset`, or all committed records if `offset` is -1. Returns the new log start
+    /// offset once every reachable replica has stored the deletion. Followers apply the deletion within milliseconds
+    /// after that.
     ///
-    /// Errors: `NotLeaderOrFollower`, and `OffsetOutOfRange` above the high watermark.
+    /// Fails with `NotLeaderOrFollower` if this node is not the leader, and with `OffsetOutOfRange` if `offset` is
+    /// above the high watermark.
     pub async fn delete_records(
         &self,
         offset: i64,

@@ -19,8 +19,9 @@ const RESEND_WINDOW: Duration = Duration::from_secs(10);
 pub struct FirstBatches(HashMap<(i64, i16), (i32, Instant)>);
 
 impl FirstBatches {
-    /// Whether an unknown producer may begin with this batch. Its first attempt is rejected and remembered. Within
-    /// [`RESEND_WINDOW`], a batch with the same or an earlier sequence number is then accepted.
+    /// Returns whether to accept a batch with a nonzero sequence number from an unknown producer. The first such batch
+    /// is rejected, so that the producer resends its batches in order. For the next [`RESEND_WINDOW`], only a batch
+    /// with the same or an earlier sequence number is accepted.
     pub fn may_begin(&mut self, key: &BatchKey, now: Instant) -> bool {
         self.0
             .retain(|_, (_, at)| now.saturating_duration_since(*at) < RESEND_WINDOW);
@@ -47,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_producer_may_start_only_by_retrying_its_first_rejected_batch() {
+    fn an_unknown_producer_may_start_mid_sequence_only_by_retrying_its_first_rejected_batch() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         assert!(!batches.may_begin(&key(51), now), "50 was rejected");
@@ -56,14 +57,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_producer_may_start_at_a_sequence_before_its_rejected_batch() {
+    fn after_an_unknown_producer_is_rejected_its_batch_with_an_earlier_sequence_is_accepted() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(1), now));
         assert!(batches.may_begin(&key(i32::MAX), now), "1 comes after it");
     }
 
     #[test]
-    fn an_unknown_producer_may_start_at_a_later_batch_after_the_resend_window() {
+    fn a_new_producer_may_skip_its_rejected_first_batch_once_the_time_to_resend_it_is_over() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let later = now + RESEND_WINDOW;
@@ -72,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn first_batches_are_tracked_per_producer_and_epoch() {
+    fn the_first_batch_with_a_nonzero_sequence_is_rejected_for_each_producer_id_and_epoch() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let other = BatchKey {

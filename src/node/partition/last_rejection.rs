@@ -12,7 +12,8 @@ const RETRY_WINDOW: Duration = Duration::from_secs(10);
 pub struct LastRejection(Arc<Mutex<Option<Instant>>>);
 
 impl LastRejection {
-    /// Records that a batch was rejected just now, or may have been.
+    /// Stores the current time as the last time that this partition rejected a producer's batch, or may have rejected
+    /// one.
     pub fn note(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }

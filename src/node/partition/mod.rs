@@ -201,7 +201,8 @@ impl Partition {
         self.index
     }
 
-    /// The partition's record loss according to metadata; its count is 0 if there was none.
+    /// Returns what the cluster metadata says about the last time that this partition lost possibly committed records.
+    /// All fields are zero if that never happened.
     pub fn loss(&self) -> RecordLoss {
         self.images.borrow().loss(self.group())
     }

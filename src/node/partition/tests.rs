@@ -224,7 +224,7 @@ pub fn directory() -> tempfile::TempDir {
 }
 
 #[tokio::test]
-async fn readers_see_a_transaction_when_it_is_committed() {
+async fn read_committed_returns_transactional_records_only_after_the_commit() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     assert_eq!(node.write(0, 0).await, Ok(0));
@@ -245,7 +245,7 @@ async fn readers_see_a_transaction_when_it_is_committed() {
 }
 
 #[tokio::test]
-async fn a_leader_shuts_down_while_its_own_entry_cannot_be_committed() {
+async fn the_shutdown_of_a_leader_does_not_wait_for_an_entry_that_cannot_be_committed() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     let group = Arc::clone(node.partition.raft());
@@ -337,7 +337,7 @@ async fn a_fenced_producer_writes_nothing() {
 }
 
 #[tokio::test]
-async fn a_late_marker_does_not_commit_the_next_transaction() {
+async fn a_duplicate_commit_marker_does_not_commit_the_producers_next_transaction() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     node.write(0, 0).await.unwrap();
@@ -369,7 +369,7 @@ fn append() -> AppendRequest {
 }
 
 #[tokio::test]
-async fn a_timeout_on_a_full_append_queue_counts_as_a_rejection() {
+async fn a_partition_updates_its_last_rejection_time_when_an_append_times_out_on_a_full_queue() {
     let (queue, _appends) = mpsc::channel(1);
     let last_rejection = LastRejection::default();
     let soon = Instant::now() + Duration::from_millis(10);
@@ -383,7 +383,7 @@ async fn a_timeout_on_a_full_append_queue_counts_as_a_rejection() {
 /// A coordinator loads its log when its node accepts appends again. Batches from before the
 /// interruption have to be in the log by then, or never.
 #[tokio::test]
-async fn the_proposer_drains_interrupted_batches_before_it_appends_new_ones() {
+async fn the_leader_waits_for_in_flight_appends_even_after_failing_their_produce_requests() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     let (partition, group) = (&node.partition, node.partition.raft());
@@ -416,7 +416,7 @@ async fn the_proposer_drains_interrupted_batches_before_it_appends_new_ones() {
 }
 
 #[tokio::test]
-async fn the_largest_timestamp_is_that_of_a_record_that_still_exists() {
+async fn the_max_timestamp_lookup_ignores_deleted_records() {
     let dir = tempfile::tempdir().unwrap();
     let node = SingleReplica::start(dir.path()).await;
     let newest = |below| {

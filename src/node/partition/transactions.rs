@@ -71,14 +71,17 @@ impl Partition {
         Ok(())
     }
 
-    /// Captures the producer's transaction state, so that [`Self::append_in_transaction`] can detect a later marker. If
-    /// the transaction is not open here, the caller asks the coordinator between the two calls.
+    /// Captures the producer's transaction state. [`Self::append_in_transaction`] uses the result to detect whether a
+    /// commit or abort marker was written in the meantime.
+    ///
+    /// If the transaction is not open on this partition yet, verify it with the coordinator between the two calls.
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         self.producers().transaction_guard(producer_id)
     }
 
-    /// Appends a transactional batch. Fails with `NotEnoughReplicas` if a marker of the producer was
-    /// written after `guard` was taken. Other errors are as for [`Self::append`].
+    /// Appends a transactional batch. Fails with `NotEnoughReplicas` if a commit or abort marker for this producer was
+    /// written after `guard` was created, because a late batch must not reopen the transaction (KIP-890). Other errors
+    /// are as for [`Self::append`].
     pub async fn append_in_transaction(
         &self,
         batch: Bytes,

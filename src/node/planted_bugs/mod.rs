@@ -31,15 +31,16 @@ pub use enabled::{plant, planted};
 mod disabled {
     use super::{Bug, NodeSpec};
 
-    /// Does nothing: this build has no planted bugs.
+    /// Does nothing, because this build excludes the deliberate bugs that test the scenario checker.
     pub const fn plant(_: &NodeSpec) {}
 
-    /// Always false: this build has no planted bugs.
+    /// Always returns false, because this build excludes the deliberate bugs that test the scenario checker.
     pub const fn planted(_: Bug) -> bool {
         false
     }
 
-    /// Always false: only builds with planted bugs check for a `quota` file here.
+    /// Whether a disk quota is set that activates the deliberate bug `ack-when-full`. Always false in this build, which
+    /// has no deliberate bugs.
     pub const fn has_quota() -> bool {
         false
     }
@@ -55,7 +56,8 @@ mod enabled {
     static PLANTED: OnceLock<Bug> = OnceLock::new();
     static QUOTA: OnceLock<PathBuf> = OnceLock::new();
 
-    /// Activates the bug that the spec names, until the process exits.
+    /// Enables the deliberate test bug that the node's settings name, if any. The bug stays enabled until the process
+    /// exits.
     pub fn plant(spec: &NodeSpec) {
         if let Some(bug) = spec.settings.bug() {
             tracing::warn!(?bug, "this node runs with a planted bug");
@@ -64,13 +66,14 @@ mod enabled {
         }
     }
 
-    /// Whether a `quota` file limits the size of this node's data directory. The bug
-    /// `ack-when-full` is active only then.
+    /// Whether a `quota` file limits the size of this node's data directory. The deliberate bug `ack-when-full` takes
+    /// effect only on such a node.
     pub fn has_quota() -> bool {
         QUOTA.get().is_some_and(|quota| quota.exists())
     }
 
-    /// Whether this node runs with `bug`.
+    /// Whether the deliberate bug `bug` is enabled on this node. Such bugs test that the scenarios detect real
+    /// failures.
     pub fn planted(bug: Bug) -> bool {
         PLANTED.get() == Some(&bug)
     }
@@ -95,18 +98,20 @@ impl TriggerCounter {
     }
 }
 
-/// Bug `ack-at-append`: whether a leader acks a batch as soon as it is proposed.
+/// Whether the deliberate bug `ack-at-append` is enabled. It makes a leader ack a batch when it is proposed to Raft,
+/// before it is committed.
 pub fn acks_at_append() -> bool {
     planted(Bug::AckAtAppend)
 }
 
-/// Bug `ack-as-follower`: whether a replica that accepts no appends acks a batch and drops it.
+/// Returns whether the deliberate bug `ack-as-follower` is enabled. With it, a replica that may not append acks a batch
+/// without storing it.
 pub fn acks_as_follower() -> bool {
     planted(Bug::AckAsFollower)
 }
 
-/// Bug `ack-before-sync`: whether an append stays in memory until the node's next urgent write,
-/// such as a vote. Every thousandth append is written at once, so that memory stays bounded.
+/// Whether the deliberate bug `ack-before-sync` keeps this append in memory instead of writing it to disk. The node's
+/// next urgent write, such as a vote, flushes it. Every thousandth append is written at once to bound memory use.
 pub fn leaves_in_memory() -> bool {
     static APPENDS: TriggerCounter = TriggerCounter::new();
     planted(Bug::AckBeforeSync) && !APPENDS.is_nth(1000)
@@ -116,8 +121,8 @@ static LEAVING: AtomicBool = AtomicBool::new(false);
 /// Number of batches that were acked and dropped.
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-/// Bug `ack-while-leaving`: delays the leadership transfers after SIGTERM until 20 batches have been acked and dropped,
-/// for two seconds at most.
+/// Delays the leadership transfers after SIGTERM if the deliberate bug `ack-while-leaving` is enabled. With that bug, a
+/// stopping node acks batches without storing them. The delay ends after 20 such batches or two seconds.
 pub async fn delay_leader_transfer() {
     const ENOUGH: u64 = 20;
     if planted(Bug::AckWhileLeaving) {
@@ -131,8 +136,10 @@ pub async fn delay_leader_transfer() {
     }
 }
 
-/// Bugs `ack-while-leaving`, `ack-without-majority` and `ack-when-full`: whether a leader acks a
-/// new batch and drops it.
+/// Whether a deliberately planted bug makes the leader ack a new batch without storing it.
+///
+/// That happens during shutdown (`ack-while-leaving`), if the ISR is no majority of the replicas
+/// (`ack-without-majority`), or under a disk quota (`ack-when-full`).
 pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
     let is_leaving = planted(Bug::AckWhileLeaving) && LEAVING.load(Ordering::Relaxed);
     let is_alone = planted(Bug::AckWithoutMajority) && isr <= replicas / 2;
@@ -142,15 +149,18 @@ pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
     drops
 }
 
-/// Bugs `ack-at-append`, `ack-without-majority` and `index-ahead-of-log`: whether the number of entries in flight is
-/// unlimited. A limit could hide these bugs, because the followers might already have every entry in flight.
+/// Whether a deliberately planted bug removes the leader's limit on Raft entries in flight. True for `ack-at-append`,
+/// `ack-without-majority` and `index-ahead-of-log`.
+///
+/// The limit could hide these bugs, because the followers might already have every entry in flight.
 pub fn takes_without_bound() -> bool {
     acks_at_append() || leads_alone()
 }
 
-/// Bug `serve-before-own-commit`: a follower applies an entry only when its records are three
-/// seconds old. If the follower becomes the leader, its state is still stale after the election,
-/// even on a busy machine. A restarted node does not delay entries, so that it catches up.
+/// Delays a follower before it applies an entry, if the deliberately planted bug `serve-before-own-commit` is active.
+/// It waits until the entry's records are three seconds old, so its state is still stale if it becomes the leader.
+///
+/// A restarted node does not wait, so that it can catch up.
 pub async fn before_apply(data: &[u8]) {
     const AGE: Duration = Duration::from_secs(3);
     if planted(Bug::ServeBeforeOwnCommit)
@@ -161,13 +171,14 @@ pub async fn before_apply(data: &[u8]) {
     }
 }
 
-/// Bug `late-leader`: whether a new leader still rejects records. The first leader of a partition
-/// accepts them at once, so that the bug does not delay the creation of topics.
+/// Whether the leader of `group` should still reject records because the deliberate bug `late-leader` delays newly
+/// elected leaders. A partition's first leader is exempt, so that topic creation is not delayed.
 pub fn is_late(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
 
-/// True for two seconds after the first call with this `group` and `term`. Always false in the group's first term.
+/// Whether the leader of `group` in `term` counts as newly elected, for deliberately planted bugs that act after a
+/// failover. True for two seconds after the first call with these arguments. Always false in the group's first term.
 pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     const LATE: Duration = Duration::from_secs(2);
     static ELECTED: Mutex<BTreeMap<(GroupId, u64), Instant>> = Mutex::new(BTreeMap::new());
@@ -176,20 +187,23 @@ pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     term > 1 && since.elapsed() < LATE
 }
 
-/// Bug `waiting-fetch-keeps-memory`: whether a fetch reserves memory while it waits for records. The bug ends after
-/// eight seconds or a restart, so that the rest of the scenario does not time out.
+/// Returns whether a fetch should reserve memory while it waits for records, to simulate the bug
+/// `waiting-fetch-keeps-memory`. The bug ends after eight seconds or a restart, so that the rest of the scenario does
+/// not time out.
 pub fn waits_with_memory() -> bool {
     const LASTS: Duration = Duration::from_secs(8);
     static FIRST_WAIT: LazyLock<Instant> = LazyLock::new(Instant::now);
     planted(Bug::WaitingFetchKeepsMemory) && !is_restarted() && FIRST_WAIT.elapsed() < LASTS
 }
 
-/// Bug `coordinator-with-old-metadata`: whether a group coordinator skips its read barrier.
+/// Whether the deliberate bug `coordinator-with-old-metadata` is enabled. With it, a group coordinator does not confirm
+/// that its cluster metadata is current.
 pub fn trusts_old_metadata() -> bool {
     planted(Bug::CoordinatorWithOldMetadata)
 }
 
-/// Bug `fenced-member-accepted`: turns a heartbeat's `FencedInstanceId` into success. Keeps other errors.
+/// Returns the result of a heartbeat unchanged, unless the deliberate bug `fenced-member-accepted` is enabled. That bug
+/// turns `FencedInstanceId` into success.
 pub fn heartbeat_result(result: Result<(), ResponseError>) -> Result<(), ResponseError> {
     match result {
         Err(ResponseError::FencedInstanceId) if planted(Bug::FencedMemberAccepted) => Ok(()),
@@ -197,13 +211,14 @@ pub fn heartbeat_result(result: Result<(), ResponseError>) -> Result<(), Respons
     }
 }
 
-/// Bug `deposed-leader-lists-offsets`: whether a leader skips the confirmation by a majority.
+/// Whether the deliberately planted bug `deposed-leader-lists-offsets` is active. With it, a leader answers ListOffsets
+/// without confirming its leadership with a majority.
 pub fn trusts_own_leadership() -> bool {
     planted(Bug::DeposedLeaderListsOffsets)
 }
 
-/// Bug `passive-followers`: how long replicas wait to campaign after their leader fails. That is `configured`, or 24
-/// hours with the bug.
+/// Returns how long replicas wait to campaign after their leader fails. This is normally `configured`, but 24 hours if
+/// the deliberate test bug `passive-followers` is enabled.
 pub fn election_delay(configured: Duration) -> Duration {
     if planted(Bug::PassiveFollowers) {
         return Duration::from_hours(24);
@@ -211,7 +226,8 @@ pub fn election_delay(configured: Duration) -> Duration {
     configured
 }
 
-/// Bug `no-id-after-restart`: whether InitProducerId is rejected.
+/// Whether this node must reject InitProducerId to simulate a bug. True after a restart if the test bug
+/// `no-id-after-restart` is enabled.
 pub fn withholds_producer_ids() -> bool {
     planted(Bug::NoIdAfterRestart) && is_restarted()
 }
@@ -219,8 +235,8 @@ pub fn withholds_producer_ids() -> bool {
 /// With the bug `unknown-id-after-restart`, leaders reject the producer ids from this one on.
 pub const FIRST_UNKNOWN_ID: i64 = 1 << 60;
 
-/// Bugs `id-repeats-after-restart` and `unknown-id-after-restart`: the id that a new producer gets. Without these bugs,
-/// that is `allocated`.
+/// Returns the id to give to a new producer, normally `allocated`. On a restarted node, the deliberate bugs
+/// `id-repeats-after-restart` and `unknown-id-after-restart` return a wrong id instead.
 pub fn producer_id(allocated: i64) -> i64 {
     if planted(Bug::IdRepeatsAfterRestart) && is_restarted() {
         0
@@ -231,8 +247,8 @@ pub fn producer_id(allocated: i64) -> i64 {
     }
 }
 
-/// Bug `new-group-has-offsets`: what OffsetFetch returns for a partition without a committed offset. That is -1, or 0
-/// with the bug on a restarted node.
+/// Returns the offset that OffsetFetch reports for a partition without a committed offset, normally -1. With the
+/// deliberate bug `new-group-has-offsets`, a restarted node returns 0.
 pub fn no_offset() -> i64 {
     if planted(Bug::NewGroupHasOffsets) && is_restarted() {
         return 0;
@@ -250,53 +266,59 @@ pub fn committed_epoch(epoch: i32) -> i32 {
     }
 }
 
-/// Bug `group-takes-no-new-member`: whether a group with this number of members rejects another one.
+/// Whether a consumer group with `members` members rejects a new one. True only if the planted bug
+/// `group-takes-no-new-member` is active and the group has at least two members.
 pub fn is_group_full(members: usize) -> bool {
     planted(Bug::GroupTakesNoNewMember) && members >= 2
 }
 
-/// Bug `heartbeat-hides-rebalance`: whether Heartbeat omits the rebalance of a group with this number of members.
+/// Whether Heartbeat responses should hide an ongoing rebalance. True only if the deliberate bug
+/// `heartbeat-hides-rebalance` is enabled and the group has at least 3 members.
 pub fn hides_rebalance(members: usize) -> bool {
     planted(Bug::HeartbeatHidesRebalance) && members >= 3
 }
 
-/// Bug `rebalance-never-ends`: whether a stable group with this number of members reports a rebalance.
+/// Whether the deliberate bug `rebalance-never-ends` makes a stable consumer group of this size falsely report a
+/// rebalance.
 pub fn invents_rebalance(members: usize) -> bool {
     planted(Bug::RebalanceNeverEnds) && members >= 3
 }
 
-/// Bug `brokers-vanish`: whether a metadata response lists no brokers. With the bug, true while any node is down.
-/// `live` is the number of nodes that are up.
+/// Whether the deliberately planted bug `brokers-vanish` empties the broker list of a Metadata response. If enabled, it
+/// does so while any node is down. `live` is the number of nodes that are up.
 pub fn hides_brokers(spec: &NodeSpec, live: usize) -> bool {
     planted(Bug::BrokersVanish) && live <= spec.peers.len()
 }
 
-/// The broker port in a metadata response: normally `port`. It is one too high on a restarted node with the bug
-/// `wrong-port-after-restart`, and for a request that names topics with the bug `wrong-port-by-name`.
+/// Returns the broker port for a Metadata response: `port`, or `port + 1` if a deliberately planted bug applies.
+///
+/// `wrong-port-after-restart` applies on a restarted node. `wrong-port-by-name` applies if the request names any
+/// topics.
 pub fn reported_port(port: i32, named_topics: usize) -> i32 {
     let after_restart = planted(Bug::WrongPortAfterRestart) && is_restarted();
     port + i32::from(after_restart || planted(Bug::WrongPortByName) && named_topics > 0)
 }
 
-/// Bug `coordinator-stays-dead`: whether the group coordinators reject all requests.
+/// Whether this node's group coordinators must reject all requests to simulate a bug. True after a restart if the test
+/// bug `coordinator-stays-dead` is enabled.
 pub fn is_coordinator_dead() -> bool {
     planted(Bug::CoordinatorStaysDead) && is_restarted()
 }
 
-/// Bug `dedupe-lost-on-failover`: delays applying the entries that this node proposed. If the node
-/// is killed during the delay, committed batches have no response yet, and their producers send
-/// them again. The delay is longer than a commit takes on a busy machine, so that some batch is
-/// waiting at any moment.
+/// Delays applying the entries that this node proposed, if the deliberate bug `dedupe-lost-on-failover` is enabled. A
+/// kill during the delay leaves committed batches without a response, so their producers resend them. The delay is
+/// longer than a commit takes on a busy machine, so that some batch is always waiting.
 ///
-/// Entries that openraft applies together are delayed once. A request waits for two delays at most,
-/// so it does not time out.
+/// Entries that openraft applies together are delayed once. A request waits for two delays at most, so it does not time
+/// out.
 pub async fn before_own_apply() {
     if planted(Bug::DedupeLostOnFailover) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-/// Bug `retention-too-early`: the retention limit in bytes, which the bug sets to 0.
+/// Returns the retention size in bytes to enforce: normally `limit`, but 0 if the deliberate bug `retention-too-early`
+/// is enabled.
 pub fn kept_bytes(limit: i64) -> i64 {
     if planted(Bug::RetentionTooEarly) {
         0
@@ -305,8 +327,8 @@ pub fn kept_bytes(limit: i64) -> i64 {
     }
 }
 
-/// Bug `fetch-past-high-watermark`: the offset up to which consumers may read. That is `high_watermark`, or `log_end`
-/// with the bug.
+/// Returns the offset up to which consumers may read: normally `high_watermark`. With the deliberately planted bug
+/// `fetch-past-high-watermark`, returns `log_end`.
 pub fn readable(high_watermark: i64, log_end: i64) -> i64 {
     if planted(Bug::FetchPastHighWatermark) {
         log_end
@@ -315,8 +337,8 @@ pub fn readable(high_watermark: i64, log_end: i64) -> i64 {
     }
 }
 
-/// Bugs `index-ahead-of-log` and `index-behind`: the offset up to which records are indexed. Without these bugs, that
-/// is `last_stable`.
+/// Returns the offset up to which records are indexed for search, normally `last_stable`. The deliberate bug
+/// `index-ahead-of-log` raises it to `log_end`, and `index-behind` lowers it by 10.
 pub fn searchable(last_stable: i64, log_end: i64) -> i64 {
     const MISSING: i64 = 10;
     if planted(Bug::IndexAheadOfLog) {
@@ -328,20 +350,20 @@ pub fn searchable(last_stable: i64, log_end: i64) -> i64 {
     }
 }
 
-/// Bugs `index-ahead-of-log` and `ack-without-majority`: whether a leader that cannot reach a
-/// majority stays leader and appends. Clients then see records that no other replica has.
+/// Whether a deliberately planted bug (`index-ahead-of-log` or `ack-without-majority`) lets a leader keep appending
+/// when it cannot reach a majority. Clients then see records that no other replica has.
 pub fn leads_alone() -> bool {
     planted(Bug::IndexAheadOfLog) || planted(Bug::AckWithoutMajority)
 }
 
-/// Bug `split-dropped`: whether a part of the search index (a split) is lost after it was built.
+/// Returns whether to discard a newly built segment of the search index, to simulate the bug `split-dropped`.
 pub fn loses_split() -> bool {
     static SPLITS: TriggerCounter = TriggerCounter::new();
     planted(Bug::SplitDropped) && SPLITS.is_nth(3)
 }
 
-/// Bug `high-watermark-regresses`: the high watermark in a fetch response. With the bug, every 50th call lowers it by
-/// up to 10.
+/// Returns the high watermark to put in a fetch response. If the planted bug `high-watermark-regresses` is active,
+/// every 50th call lowers the value by up to 10.
 pub fn reported_high_watermark(high_watermark: i64) -> i64 {
     static RESPONSES: TriggerCounter = TriggerCounter::new();
     if planted(Bug::HighWatermarkRegresses) && RESPONSES.is_nth(50) {
@@ -350,8 +372,8 @@ pub fn reported_high_watermark(high_watermark: i64) -> i64 {
     high_watermark
 }
 
-/// Bug `group-offset-rewinds`: a committed consumer offset that the group coordinator loads. That is `offset`, or up to
-/// 10 less with the bug.
+/// Returns the value that the group coordinator loads for the committed offset `offset`. It is normally unchanged. The
+/// deliberately planted bug `group-offset-rewinds` lowers it by up to 10.
 pub fn loaded_offset(offset: i64) -> i64 {
     if planted(Bug::GroupOffsetRewinds) {
         return (offset - 10).max(0);
@@ -359,8 +381,8 @@ pub fn loaded_offset(offset: i64) -> i64 {
     offset
 }
 
-/// Returns `first_offset`, the start of an open transaction, to be stored with a segment. Returns `None` instead with
-/// the bug `open-transaction-forgotten`.
+/// Returns the first offset of an open transaction unchanged, for storing with a log segment. If the deliberate bug
+/// `open-transaction-forgotten` is enabled, returns `None` instead.
 pub fn stored_transaction(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::OpenTransactionForgotten))
 }
@@ -371,7 +393,8 @@ pub fn first_unstable(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::LastStableOffsetIgnored))
 }
 
-/// Bug `fenced-producer-accepted`: whether a producer with an old epoch is accepted.
+/// Whether the deliberate bug `fenced-producer-accepted` is enabled. It makes the broker accept a producer with an old
+/// epoch.
 pub fn accepts_old_epochs() -> bool {
     planted(Bug::FencedProducerAccepted)
 }
@@ -379,29 +402,31 @@ pub fn accepts_old_epochs() -> bool {
 /// The last index of the metadata log when this process started; 0 on a node's first start.
 static HISTORY: AtomicU64 = AtomicU64::new(0);
 
-/// Stores the last index that the metadata log had when this process started.
+/// Stores the last index of the metadata log at process start. Deliberate bugs use it to tell whether the node has
+/// restarted.
 pub fn found_metadata(last: Option<u64>) {
     HISTORY.store(last.unwrap_or(0), Ordering::Relaxed);
 }
 
-/// Whether the metadata log had entries beyond index 0 when this process started, so the node has run before.
+/// Whether this node has run before. That is assumed if its metadata log had entries beyond index 0 at process start.
 pub fn is_restarted() -> bool {
     HISTORY.load(Ordering::Relaxed) > 0
 }
 
-/// Bug `topic-lost-on-restart`: whether the creation of a topic at this metadata index is skipped.
+/// Whether this node must skip the topic creation at metadata log index `index` to simulate a bug. True for entries
+/// from before the node's restart if the test bug `topic-lost-on-restart` is enabled.
 pub fn forgets_topic(index: u64) -> bool {
     planted(Bug::TopicLostOnRestart) && index <= HISTORY.load(Ordering::Relaxed)
 }
 
-/// Bug `epoch-stays`: the leader epoch that is written into the batches of an entry. That is `epoch`, or 1 with the
-/// bug.
+/// Returns the leader epoch to write into record batches. This is `epoch`, unless the deliberately injected bug
+/// `epoch-stays` fixes it at 1.
 pub fn stamped_epoch(epoch: i32) -> i32 {
     if planted(Bug::EpochStays) { 1 } else { epoch }
 }
 
-/// Bug `metadata-disagrees`: the replicas of a partition in a metadata response. With the bug, one node omits the last
-/// replica.
+/// Returns the replicas to list for a partition in a Metadata response. If the planted bug `metadata-disagrees` is
+/// active, one node omits the last replica.
 pub fn reported_replicas<'a>(spec: &NodeSpec, replicas: &'a [NodeId]) -> &'a [NodeId] {
     match replicas {
         [rest @ .., _] if planted(Bug::MetadataDisagrees) && is_last(spec) => rest,
@@ -426,8 +451,8 @@ pub struct OffsetPredictor {
 impl OffsetPredictor {
     const IS_NEEDED: bool = cfg!(feature = "planted-bugs");
 
-    /// Returns the predicted base offset of an entry with `records` records that was just proposed.
-    /// `log_end` is the log end before the proposal.
+    /// Predicts the base offset that a just-proposed Raft entry with `records` records will get. Deliberately planted
+    /// bugs use it to ack before the entry is committed. `log_end` is the log end offset before the proposal.
     pub fn predict(&mut self, log_end: i64, records: i64) -> i64 {
         let base = self.predict_dropped(log_end, records);
         if Self::IS_NEEDED {
@@ -436,26 +461,27 @@ impl OffsetPredictor {
         base
     }
 
-    /// Returns the base offset to report for `records` records that a bug acks and drops instead of
-    /// proposing them.
+    /// Reserves offsets for a batch of `records` records and returns the first one. A deliberate bug uses it to ack a
+    /// batch that it never writes to the log.
     pub fn predict_dropped(&mut self, log_end: i64, records: i64) -> i64 {
         let base = self.next.max(log_end);
         self.next = base + records;
         base
     }
 
-    /// Removes the oldest entry, which was committed or has failed, and returns its predicted base
-    /// offset. `None` if no prediction is stored.
+    /// Removes and returns the base offset that was predicted for the oldest pending Raft entry. Call this when that
+    /// entry commits or fails. Returns `None` if no prediction is stored.
     pub fn complete(&mut self) -> Option<i64> {
         self.bases.pop_front()
     }
 
-    /// Resets the prediction: the next entry begins at the log end.
+    /// Makes the next predicted base offset start from the log end again. Injected bugs that ack records before the
+    /// commit need these predictions for their Produce responses.
     pub fn reset(&mut self) {
         self.next = 0;
     }
 
-    /// Base offsets of the entries in flight, oldest first.
+    /// Returns the base offsets predicted for the log entries that are proposed but not yet committed, oldest first.
     pub fn bases(&self) -> impl Iterator<Item = i64> {
         self.bases.iter().copied()
     }

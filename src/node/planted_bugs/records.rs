@@ -23,16 +23,16 @@ pub fn age(batch: &[u8]) -> Option<Duration> {
     SystemTime::now().duration_since(UNIX_EPOCH + made).ok()
 }
 
-/// Whether a planted bug should corrupt `batch`. Counts records across calls, and selects each batch in which the count
-/// reaches a multiple of [`EACH`].
+/// Whether a deliberately injected bug should corrupt `batch`. Returns true about once per [`EACH`] records, counted
+/// across all calls.
 pub fn is_due(batch: &[u8]) -> bool {
     static RECORDS: TriggerCounter = TriggerCounter::new();
     let count = BatchHeader::parse(batch).map_or(0, |header| header.count);
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
 }
 
-/// Bug `replica-diverges`: on a follower, corrupts about one value per [`EACH`] records before they are stored. Returns
-/// the leader's batches unchanged, which it recognizes by their missing leader epoch.
+/// Implements the planted bug `replica-diverges`: corrupts about one in [`EACH`] record values before a follower stores
+/// them. On the leader, where batches have no leader epoch yet, returns `batches` unchanged.
 pub fn diverged(batches: Bytes) -> Bytes {
     let split = records::split(batches.clone()).unwrap_or_default();
     let is_stamped = |batch: &Bytes| batch.get(EPOCH).is_some_and(|epoch| epoch != [0xff; 4]);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn dropping_the_last_record_keeps_its_offset_in_use() {
+    fn dropping_the_last_record_of_a_batch_keeps_its_last_offset_delta() {
         let cut = without_last_record(&batch(&["one", "two", "three"])).unwrap();
         assert_eq!(values(&cut), ["one", "two"]);
         assert_eq!(BatchHeader::parse(&cut).unwrap().last_offset_delta, 2);
@@ -129,13 +129,13 @@ mod tests {
     }
 
     #[test]
-    fn a_corrupted_value_has_a_valid_checksum() {
+    fn a_batch_keeps_a_valid_checksum_when_an_injected_bug_corrupts_a_record_value() {
         let wrong = with_wrong_value(&batch(&["one", "two"])).unwrap();
         assert_eq!(values(&wrong), ["one", "twn"]);
     }
 
     #[test]
-    fn without_producer_clears_the_id_epoch_and_sequence() {
+    fn stripping_the_producer_from_a_batch_clears_its_producer_id_epoch_and_sequence() {
         let free = without_producer(&batch(&["one"]));
         assert_eq!(values(&free), ["one"]);
         let header = BatchHeader::parse(&free).unwrap();

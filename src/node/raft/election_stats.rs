@@ -31,7 +31,7 @@ impl ElectionStats {
         self.won.load(Ordering::Relaxed)
     }
 
-    /// Adds one to [`Self::candidacies`].
+    /// Counts one Raft election campaign of this node in [`Self::candidacies`].
     pub fn count_campaign(&self) {
         self.candidacies.fetch_add(1, Ordering::Relaxed);
     }
@@ -50,7 +50,8 @@ impl ElectionStats {
 pub struct LastCountedLeader(Option<(u64, NodeId)>);
 
 impl LastCountedLeader {
-    /// Counts the leader of the status `now` in `stats`, unless there is none or it was already counted for this term.
+    /// Counts a leader change in `stats` if the Raft status `now` shows a leader that has not yet been counted for its
+    /// term. `me` is the id of this node.
     pub fn see(&mut self, now: RaftStatus, me: NodeId, stats: &ElectionStats) {
         let Some(leader) = now.leader else { return };
         if self.0.replace((now.term, leader)) != Some((now.term, leader)) {

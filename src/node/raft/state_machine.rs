@@ -214,8 +214,10 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
     Ok(Some(Snapshot { meta, snapshot }))
 }
 
-/// Whether the replica on `node` is the only voter in `stored`. That voter must also match `vote`, because a replica
-/// that was reassigned back to `node` copies a log that still lists its predecessor.
+/// Whether the replica on `node` is the only voter in the membership `stored`.
+///
+/// The voter's member id must also be the one in `vote`. After a partition is reassigned back to `node`, the copied log
+/// still lists the node's former replica, which must not count.
 pub fn is_only_voter(node: NodeId, vote: SavedVote, stored: StoredMembers) -> bool {
     let voters = match stored {
         StoredMembers::Entry(entry) => types::decode_voters(&entry),
@@ -298,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn is_only_voter_requires_both_the_node_and_its_vote_to_match_the_single_voter() {
+    fn a_node_is_the_only_voter_if_no_other_voter_is_listed_and_it_voted_for_itself() {
         let is_only = |node, voted_for| {
             let voters = types::Voters::new_with_defaults(vec![[1].into()], [2]);
             let vote = SavedVote {

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_round_trip() {
+    fn the_encoding_of_a_raft_membership_round_trips() {
         let joint = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         for learners in [vec![], vec![5, 6]] {
             let voters = Voters::new_with_defaults(joint.clone(), learners);

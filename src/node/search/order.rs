@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn trimming_keeps_the_top_hits_across_partitions() {
+    fn truncating_search_results_keeps_the_best_hits_across_partitions() {
         let found = |hits| PartitionHits {
             total: 2,
             hits,

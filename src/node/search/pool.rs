@@ -24,7 +24,8 @@ pub struct SearchPool {
 }
 
 impl SearchPool {
-    /// A pool for at most `searches` searches in memory and `tasks` running threads.
+    /// Creates a pool that admits at most `searches` concurrent searches and runs their work on at most `tasks`
+    /// threads.
     pub fn new(searches: usize, tasks: usize) -> Self {
         let runtime = Builder::new_current_thread()
             .max_blocking_threads(tasks)

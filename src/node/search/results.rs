@@ -40,7 +40,7 @@ impl SerializedAggregations {
         packed.map_err(|error| SearchError::Failed(error.to_string()))
     }
 
-    /// Decodes the results. Fails if the bytes are not what [`Self::of`] writes.
+    /// Deserializes the intermediate aggregation results from MessagePack. Fails if the bytes are malformed.
     pub fn open(self) -> Result<IntermediateAggregationResults, SearchError> {
         rmp_serde::from_slice(&self.0).map_err(|error| SearchError::Failed(error.to_string()))
     }
@@ -84,7 +84,7 @@ pub struct Document {
 }
 
 impl Document {
-    /// Estimated bytes in a response.
+    /// Estimates how many bytes this document takes up in a search response.
     pub fn weight(&self) -> usize {
         let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
         let headers = self.headers.iter();
@@ -118,8 +118,8 @@ impl FieldType {
     }
 }
 
-/// Adds a value type to a path. If the path already has another type, it gets a type that includes
-/// both.
+/// Records in `mapping` that the JSON field at `path` has the type `kind`. If the field already has another type, it is
+/// widened to a type that covers both.
 pub fn add_field_type(mapping: &mut FieldTypes, path: &str, kind: FieldType) {
     match mapping.get_mut(path) {
         Some(known) => *known = known.with(kind),

@@ -83,8 +83,8 @@ struct StoredLog {
 }
 
 impl Checkpoint {
-    /// Returns the bytes of a checkpoint file whose replay starts at `wal_position`. Each of `groups` is a group's id,
-    /// its log state, and the sequence number of its last applied WAL record.
+    /// Serializes the state of all Raft logs as a checkpoint file. Recovery replays the WAL from `wal_position`. Each
+    /// item of `groups` holds a Raft group's id, its log state, and the sequence number of its last applied WAL record.
     pub fn encode<'a>(
         wal_position: WalPosition,
         groups: impl Iterator<Item = (GroupId, &'a LogView, u64)>,

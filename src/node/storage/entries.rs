@@ -93,7 +93,8 @@ impl ConsecutiveEntries {
         Ok(self.rows.iter().zip(payloads).map(entry).collect())
     }
 
-    /// Returns the record batches in pieces. Each piece ends at the end of an entry.
+    /// Returns the Kafka record batches of these log entries as a list of buffers. No entry is split across buffers.
+    /// Entries without record batches are skipped.
     pub fn data(self) -> Vec<Bytes> {
         match self.bytes {
             EntryBytes::Together(data, _) => {
@@ -183,7 +184,8 @@ impl BatchCollector {
         self.max_bytes.saturating_sub(self.taken)
     }
 
-    /// Adds the batches that are in the offset range. Fails on a malformed batch.
+    /// Collects the record batches of `chunk` that lie in the requested offset range, up to the read's byte limit.
+    /// Fails on a malformed batch.
     pub fn take(&mut self, group: GroupId, chunk: ConsecutiveEntries) -> io::Result<()> {
         for piece in chunk.data() {
             let mut part: Option<Range<usize>> = None;

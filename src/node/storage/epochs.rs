@@ -47,7 +47,8 @@ impl EpochTable {
         self.0.drain(..covering.saturating_sub(1));
     }
 
-    /// Removes all terms. The log continues after `at`.
+    /// Clears the leader epoch history after a log reset. The only remaining epoch is the term of `at`, starting at
+    /// `next_offset`.
     pub fn reset(&mut self, at: LogPosition, next_offset: i64) {
         self.0.clear();
         self.append(at, next_offset);
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_keeps_the_term_at_the_log_start() {
+    fn purging_old_entries_keeps_the_leader_epoch_of_the_first_remaining_entry() {
         let mut terms = table();
         terms.purge(7);
         assert_eq!(terms.0[0].term, 3);

@@ -131,7 +131,7 @@ fn in_new_directory<T>(work: impl FnOnce(&Path) -> io::Result<T>) -> T {
 }
 
 #[test]
-fn recovery_passes_the_fuzz_checks_on_sample_file_damage() {
+fn the_recovery_fuzz_target_passes_on_a_fixed_set_of_damaged_files() {
     damage_and_recover(&[]);
     for file in 0..20 {
         damage_and_recover(&[file, file, 0, 100, 1]);

@@ -286,8 +286,8 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Removes all entries, because a snapshot from the leader replaces them. The next entry comes after `at`
-    /// and starts at `next_offset`. The compacted segments are those of the leader
+    /// Removes all entries, because the leader's snapshot at `at` replaces them. The next entry starts at the Kafka
+    /// offset `next_offset`. Also installs any compacted segments that were copied from the leader
     /// ([`GroupLog::stage_copy`]). Fails if the log was removed or the storage has stopped.
     pub fn reset(&self, at: LogPosition, next_offset: i64, done: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
@@ -392,11 +392,11 @@ impl LogInner {
             .expect("no thread panics while it holds a log")
     }
 
-    /// Returns the commit position for a checkpoint, if `group_seq` is the log's newest record.
+    /// Returns the Raft commit position to store in a checkpoint. `group_seq` is the sequence number of this log's last
+    /// WAL record that was written to segments.
     ///
-    /// `group_seq` is the last record that the segment writer has applied. If there are newer ones,
-    /// returns `None`: the segments may still contain an old entry at the commit position, which a
-    /// newer record replaces.
+    /// Returns `None` if the log has newer WAL records, because one of them may replace the entry that the segments
+    /// hold at the commit position.
     pub fn committed_at(&self, group_seq: u64) -> Option<LogPosition> {
         let visible = self.lock();
         (visible.view.committed).filter(|_| visible.group_seq == group_seq)

@@ -39,8 +39,9 @@ pub struct IndexRow {
 }
 
 impl IndexRow {
-    /// Builds the row of an entry that starts at byte `position` of its segment. `batch_seq` numbers the WAL batch with
-    /// the entry, and `unsynced` says that this batch was written without a sync.
+    /// Builds the segment index row for a log entry that starts at byte `position` of its segment. `batch_seq` is the
+    /// sequence number of the WAL batch that holds the entry. `unsynced` is true if that batch was written without a
+    /// sync.
     pub fn new(entry: &StoredEntry, position: u64, batch_seq: u64, unsynced: bool) -> Self {
         Self {
             at: entry.at,

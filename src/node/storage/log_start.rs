@@ -13,12 +13,12 @@ use super::group::VisibleLog;
 /// Begins the data of an entry that moves the log start. The data is shorter than any record batch.
 const TAG: [u8; 4] = *b"from";
 
-/// The data of an entry that moves the log start to `offset`.
+/// Encodes the data of a Raft entry that moves the log start offset to `offset`.
 pub fn encode_log_start(offset: i64) -> Bytes {
     Bytes::from([&TAG[..], &offset.to_be_bytes()].concat())
 }
 
-/// The new log start in the data of an entry. `None` if the entry has other data.
+/// Decodes the new log start offset from the data of a Raft entry that moves it. Returns `None` for any other data.
 pub fn decode_log_start(data: &[u8]) -> Option<i64> {
     let offset = data.strip_prefix(&TAG)?;
     offset.try_into().ok().map(i64::from_be_bytes)

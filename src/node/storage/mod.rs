@@ -259,8 +259,8 @@ impl Storage {
         &self.threads.shared
     }
 
-    /// Returns a group's log. Creates it if it does not exist. Fails if the log has entries of another kind,
-    /// or if it must be created and the storage has stopped.
+    /// Returns the log of a Raft group, and creates it if it does not exist. Fails if an existing log has entries of a
+    /// kind other than `kind`. Creating a log fails if the storage has stopped.
     pub fn group(&self, id: GroupId, kind: LogKind) -> Result<GroupLog, StorageError> {
         GroupLog::open(self, id, kind)
             .map_err(|source| storage_error(format!("cannot open the log of {id}"), source))

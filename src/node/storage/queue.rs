@@ -147,7 +147,8 @@ impl WriteQueue {
         (!batch.is_empty()).then_some(batch)
     }
 
-    /// Frees the capacity of operations that are now in their segments.
+    /// Frees `bytes` of queue capacity after queued writes have reached their segment files. Wakes waiting appends if
+    /// there is room again.
     pub fn release(&self, bytes: u64) {
         let mut inner = self.inner();
         inner.bytes = inner.bytes.saturating_sub(bytes);
@@ -174,7 +175,8 @@ impl WriteQueue {
         self.failed.send_replace(Some(why.to_string()));
     }
 
-    /// Whether the storage is being closed. Queued operations must then still reach their segments.
+    /// Whether the storage is shutting down cleanly. In that case, queued writes must still be written to the segment
+    /// files.
     pub fn is_closing(&self) -> bool {
         matches!(self.inner().stop, Some(Stop::Closing))
     }

@@ -43,8 +43,9 @@ impl GroupLog {
             .await
     }
 
-    /// Reads whole batches from the one that contains offset `from` to before `below`: at most `max_bytes`, but at
-    /// least one batch. Fails if a segment is damaged or cannot be read.
+    /// Reads whole record batches, starting with the one that contains offset `from` and stopping before offset
+    /// `below`. Returns at most `max_bytes`, unless the first batch alone is larger. Fails if a segment is damaged or
+    /// cannot be read.
     pub async fn batches(&self, from: i64, below: i64, max_bytes: usize) -> io::Result<Bytes> {
         let _permit = BATCH_READS.acquire().await;
         self.read_async(move |reader| reader.batches(from, below, max_bytes))

@@ -62,8 +62,9 @@ impl GroupLog {
         visible.first_seen = ends.map(seen).collect();
     }
 
-    /// The log end, if every record has expired or `retention_bytes` is 0; `None` otherwise, or if the log is empty.
-    /// The leader then moves the log start there, because a purge cannot remove the unsealed segment.
+    /// Returns the log end offset if retention should delete every record: all have expired, or `retention_bytes` is 0.
+    /// The leader then moves the log start offset there, because the active segment cannot be deleted. Returns `None`
+    /// otherwise, or if the log is empty.
     pub fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
         let visible = self.inner.lock();
         let mut end = visible.log_start();
@@ -117,8 +118,8 @@ impl GroupLog {
         newest_first.find(|seal| self.inner.snapshots.has(*seal))
     }
 
-    /// Removes the compacted segments that exceed a limit, or whose records clients have deleted. Fails if
-    /// the log was removed or the storage has stopped.
+    /// Removes the oldest compacted segments if they exceed the retention `limits` or DeleteRecords has deleted all
+    /// their records. Fails if the log was removed or the storage has stopped.
     pub fn expire_compacted(&self, limits: RetentionLimits) -> io::Result<()> {
         let visible = self.lock()?;
         let (view, deleted_before) = (&visible.view, visible.deleted_before);

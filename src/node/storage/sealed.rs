@@ -20,7 +20,8 @@ pub fn copy_name(path: &str) -> String {
     format!("{path}.copy")
 }
 
-/// Replaces both copies of a file. Both are durable on return. Fails if a file cannot be written or synced.
+/// Overwrites the file at `path` and its backup copy with `bytes`. Both are durable on return. Fails if either cannot
+/// be written or synced.
 pub fn replace(disk: &Arc<Disk>, path: &str, bytes: &[u8]) -> io::Result<()> {
     disk.replace(path, bytes)?;
     disk.replace(&copy_name(path), bytes)
@@ -133,7 +134,7 @@ mod tests {
     const MAGIC: [u8; 8] = *b"testfile";
 
     #[test]
-    fn a_file_body_round_trips_and_any_damage_is_reported() {
+    fn decoding_a_checksummed_file_detects_every_truncation_and_bit_flip() {
         let sealed = seal(MAGIC, b"body");
         assert_eq!(unseal(MAGIC, &sealed), Ok(&b"body"[..]));
         assert!(unseal(*b"otherone", &sealed).is_err());

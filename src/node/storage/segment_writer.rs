@@ -113,8 +113,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Stores the number of a synced batch in a file that recovery reads after a kill ([`synced`]). Fails if
-    /// that file cannot be written.
+    /// Saves the number of the last synced write batch in a file ([`synced`]), so that crash recovery knows how much
+    /// was durable. Does nothing if `batch` was not synced. Fails if the file cannot be written.
     pub fn note_synced(&mut self, batch: BatchId) -> io::Result<()> {
         if batch.unsynced {
             return Ok(());
@@ -129,7 +129,7 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Deletes files of a group after the next checkpoint.
+    /// Schedules the files `names` of a Raft group for deletion after the next checkpoint.
     pub fn discard(&mut self, group: GroupId, names: &[String]) {
         let obsolete_files = names.iter().map(|name| (group, name.clone()));
         self.obsolete_files.extend(obsolete_files);
@@ -251,7 +251,8 @@ impl SegmentWriter {
 }
 
 impl FlushedLog {
-    /// A log that recovery found on disk. `group_seq` is the number of its last applied record.
+    /// Creates the segment writer's state for a log that recovery found on disk. `group_seq` is the sequence number of
+    /// the last WAL record that was applied to the log.
     pub fn found(view: LogView, group_seq: u64) -> Self {
         Self {
             view,
@@ -292,7 +293,7 @@ mod tests {
     use crate::node::storage::tests::at;
 
     #[test]
-    fn a_checkpoint_keeps_the_snapshot_of_a_recreated_log() {
+    fn a_checkpoint_does_not_delete_the_new_snapshot_of_a_deleted_and_recreated_log() {
         let root = tempfile::tempdir().unwrap();
         let disk = Disk::open(root.path(), Faults::of_directory(root.path())).unwrap();
         disk.create_dir("groups").unwrap();

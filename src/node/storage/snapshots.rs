@@ -109,8 +109,8 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// Deletes an obsolete file of the group, unless a new snapshot was stored under the same name. Fails if
-    /// a file cannot be deleted.
+    /// Deletes an obsolete file from the Raft group's directory. Keeps the file if a new snapshot has since been stored
+    /// under its name. Fails on an I/O error.
     pub fn discard(&self, file: &str) -> io::Result<()> {
         let files = self.files();
         if !position(file).is_some_and(|at| self.has(at)) {
@@ -145,7 +145,8 @@ impl SnapshotFiles {
             .is_some_and(|(index, _)| *index >= purged.index)
     }
 
-    /// Forgets the snapshots after `end`. Returns their files, which the caller deletes.
+    /// Stops tracking the snapshots that lie beyond the log end `end`, or all snapshots if `end` is `None`. Returns
+    /// their files, which the caller must delete.
     pub fn drop_beyond(&self, end: Option<LogPosition>) -> Vec<String> {
         let end = end.map(|end| end.index);
         self.drop_where(|at| Some(at.index) > end)

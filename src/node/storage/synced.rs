@@ -19,7 +19,8 @@ pub fn encode(batch_seq: u64) -> [u8; LEN] {
     bytes
 }
 
-/// Returns the number of the last synced batch, or 0 if the bytes are not valid.
+/// Decodes the content of the file `wal/synced`: the sequence number of the last write-ahead log batch that was synced
+/// to disk. Returns 0 if the bytes are invalid.
 pub fn decode(bytes: &[u8]) -> u64 {
     let seq = bytes
         .first_chunk::<8>()
@@ -32,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_truncated_or_corrupt_sync_marker_decodes_as_zero() {
+    fn the_last_synced_wal_batch_number_decodes_as_zero_if_truncated_or_corrupt() {
         let bytes = encode(77);
         assert_eq!(decode(&bytes), 77);
         assert_eq!(decode(&bytes[..LEN - 1]), 0);

@@ -43,7 +43,8 @@ impl Tail {
         self.0.get(at as usize)
     }
 
-    /// The first entry that ends after `offset`. `None` if there is none, or if the tail starts after `offset`.
+    /// Returns the first cached log entry that ends after the Kafka offset `offset`. Returns `None` if `offset` is
+    /// outside the range of the cached entries.
     pub fn with_offset(&self, offset: i64) -> Option<&TailEntry> {
         let first = self.0.front()?;
         if first.row.base_offset > offset {
@@ -62,7 +63,8 @@ impl Tail {
         self.0.truncate(kept);
     }
 
-    /// Frees the entries with a sequence number up to and including `group_seq`. They must already be in segments.
+    /// Drops the log entries with a sequence number up to and including `group_seq` from memory. They must already be
+    /// written to segment files.
     pub fn evict(&mut self, group_seq: u64) {
         let written = self.0.partition_point(|entry| entry.group_seq <= group_seq);
         self.0.drain(..written);

@@ -128,7 +128,7 @@ impl Flusher {
         }
     }
 
-    /// Makes a checkpoint due, because replay wrote segments without syncing them.
+    /// Schedules a checkpoint after WAL replay, because replay writes segment files without syncing them.
     pub fn after_replay(mut self) -> Self {
         self.dirty_since = Some(Instant::now());
         self

@@ -257,8 +257,8 @@ impl LogView {
         Ok(removed)
     }
 
-    /// Keeps the entries before the first damaged one. `last` is the last valid row of the damaged
-    /// segment. If it is `None`, the log ends with the previous segment.
+    /// Truncates the log before the first damaged entry of the segment `damaged`. `last` is the index row of that
+    /// segment's last intact entry. If `last` is `None`, the whole segment is dropped.
     pub fn keep_before(&mut self, damaged: &Segment, last: Option<&IndexRow>) {
         let row = last.map(|row| (row.at, row.end_offset(), row.end_position()));
         let before = self.segments.iter().rfind(|one| one.first < damaged.first);
@@ -297,8 +297,8 @@ impl LogView {
         removed
     }
 
-    /// Purges up to the end of a sealed segment, and removes that segment even if it is the last one. Returns the
-    /// removed segments.
+    /// Purges the log through the end of the closed segment `last`, and returns the removed segments. Unlike an
+    /// ordinary purge, this can also remove the log's newest segment.
     pub fn purge_whole_segments(&mut self, last: &Segment) -> Vec<Segment> {
         let mut removed = self.purge(last.last, last.end_offset);
         removed.extend(
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_drops_whole_segments_and_keeps_the_last() {
+    fn purging_a_log_drops_whole_segments_but_never_the_last_segment() {
         let mut view = LogView::default();
         grow(&mut view, 7);
         assert_eq!(view.purge(at(4), 10).len(), 1);

@@ -296,8 +296,8 @@ impl Wal {
         self.sync == SyncMode::Os
     }
 
-    /// Starts to create the next file once the current one is half full. Fails if the thread for that cannot
-    /// be started.
+    /// Starts a thread that creates the next write-ahead log file, once the current file is half full. Fails if the
+    /// thread cannot be started.
     pub fn preallocate_next(&mut self) -> io::Result<()> {
         let half = self
             .current

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_matches_kafkas_encoding() {
+    fn a_transaction_state_record_matches_kafkas_encoding() {
         let golden = b"\x00\x01\
             \x00\x00\x00\x00\x00\x00\x00\x07\
             \x00\x03\

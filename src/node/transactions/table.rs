@@ -98,7 +98,8 @@ impl TransactionTable {
         });
     }
 
-    /// Handles EndTxn for the transactional id `id`. Adds the record to store, or the response, to `effects`.
+    /// Handles EndTxn for the transactional id `id`. If the transaction's state changes, queues a write to the
+    /// transaction log in `effects`. Otherwise queues the response there.
     pub fn end(&mut self, id: &str, ending: &Ending, request: RequestId, effects: &mut Effects) {
         let now_ms = effects.now.wall_ms;
         self.change(id, request, effects, |transaction| {
@@ -106,8 +107,10 @@ impl TransactionTable {
         });
     }
 
-    /// Runs `step` on the transaction `id` and stores the change that it returns. Responds at once if the id is
-    /// unknown, `step` fails, or there is nothing to store.
+    /// Handles a request that may change the state of the transactional id `id`. `step` computes the change, which is
+    /// then queued in `effects` to be stored.
+    ///
+    /// The response is queued at once if the id is unknown, `step` fails, or nothing changes.
     pub fn change(
         &mut self,
         id: &str,

@@ -109,7 +109,7 @@ impl Transaction {
         }
     }
 
-    /// Applies a change that was stored at this offset.
+    /// Updates the transaction's in-memory state after `change` was written to the transaction log at `offset`.
     pub fn changed(&mut self, change: Change, offset: i64) {
         *self = Self {
             stored: change.value,
@@ -126,8 +126,8 @@ impl Transaction {
         }
     }
 
-    /// Starts a producer session. An open transaction of the previous one is aborted first. Fails if
-    /// the producer is fenced, or while the transaction is changing or ending.
+    /// Handles InitProducerId for this transactional id. A transaction that the previous producer left open is aborted
+    /// first. Fails if the producer is fenced, or while a state change, commit or abort is in progress.
     pub fn init(&self, init: &Initialization, now_ms: i64) -> Result<Step, ResponseError> {
         if self.is_changing {
             return Err(ResponseError::ConcurrentTransactions);
@@ -301,8 +301,8 @@ impl Transaction {
         )
     }
 
-    /// Whether the producer's transaction is open, and began before one of its partitions lost records.
-    /// Then it must not commit: its records there are gone or aborted.
+    /// Whether a partition in the producer's open transaction has lost records since the transaction began. Such a
+    /// transaction must not commit, because its records in that partition are gone or aborted.
     pub fn has_lost_records(&self, producer: Producer, image: &MetadataImage) -> bool {
         let has_later_loss = |(topic, index): &(String, i32)| {
             let loss = image

@@ -95,7 +95,7 @@ mod tests {
 ";
 
     #[test]
-    fn process_start_times_order_a_parent_before_its_child() {
+    fn the_start_time_of_a_parent_process_is_not_later_than_that_of_its_child() {
         let me = std::process::id();
         let parent = nix::unistd::getppid().as_raw() as u32;
         assert!(started(parent) <= started(me));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listeners_that_conflict_with_the_port_are_found() {
+    fn the_tcp_table_lookup_finds_only_listening_sockets_that_occupy_the_given_port() {
         assert_eq!(listening_inodes(TABLE, 0x2384), [4711]);
         assert_eq!(listening_inodes(TABLE, 0x2385), [4714]);
         assert!(listening_inodes(TABLE, 1).is_empty());
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listening_port_resolves_to_this_process() {
+    fn the_pid_lookup_finds_the_process_that_listens_on_a_port() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         assert_eq!(listening_pid(port), Some(std::process::id()));

@@ -32,7 +32,8 @@ pub fn open_direct(_path: &Path) -> Option<File> {
     None
 }
 
-/// Does nothing, because `setpriority` would slow down the whole process.
+/// Would lower the calling thread's priority, but does nothing on this platform: `setpriority` would slow down the
+/// whole process.
 pub fn lower_priority() {}
 
 /// The process that listens on a loopback port. `None` if there is none, or if it is not visible to this

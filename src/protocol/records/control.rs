@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn other_batches_do_not_parse_as_transaction_markers() {
+    fn data_batches_and_malformed_control_batches_do_not_parse_as_transaction_markers() {
         let mut data = BatchBuilder::new().producer(9, 0, 0).transactional();
         data.push(0, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]);
         assert_eq!(Marker::parse(&data.build()), Ok(None));

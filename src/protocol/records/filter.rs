@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_keeps_all_records_keeps_its_bytes() {
+    fn filtering_a_batch_leaves_its_bytes_unchanged_if_no_record_is_removed() {
         let batch = batch(Compression::Gzip);
         assert_eq!(filter(&batch, |_| true), Ok(Some(batch.clone())));
         assert_eq!(filter(&batch, |_| false), Ok(None));
     }
 
     #[test]
-    fn an_emptied_batch_keeps_its_offsets() {
+    fn a_batch_keeps_its_offset_range_when_all_its_records_are_removed() {
         let empty = emptied(&batch(Compression::Zstd));
         let header = verify(&empty).unwrap();
         assert_eq!((header.base_offset, header.last_offset()), (100, 103));

@@ -56,7 +56,7 @@ pub enum ApplicationFault {
 }
 
 impl ApplicationFault {
-    /// Whether a recorded fault is of the kind that this one injects.
+    /// Whether injecting this kind of fault can produce the fault that is recorded in `period`.
     pub fn causes(self, period: &FaultPeriod) -> bool {
         let is_long = period
             .ended

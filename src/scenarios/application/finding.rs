@@ -38,7 +38,8 @@ impl Finding {
         self
     }
 
-    /// Adds the change that repairs the application, if the traffic shows one.
+    /// Appends `advice`, a suggestion for how to fix the application, to the finding's details. Does nothing for
+    /// `None`.
     #[must_use]
     pub fn advice(mut self, advice: Option<&str>) -> Self {
         self.details.extend(advice.map(String::from));

@@ -69,12 +69,14 @@ impl VerdictOptions {
 }
 
 impl Recording {
-    /// As MessagePack, because JSON has no maps with partitions as keys.
+    /// Serializes the recording as MessagePack. JSON would not work, because the recording has maps with partitions as
+    /// keys.
     pub fn encode(&self) -> Vec<u8> {
         rmp_serde::to_vec_named(self).expect("a recording is plain data")
     }
 
-    /// `None` if the bytes are damaged, or of another version.
+    /// Decodes a saved recording of an application's Kafka traffic. Returns `None` if the bytes are damaged or have
+    /// another format version.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let recording: Self = rmp_serde::from_slice(bytes).ok()?;
         let traffic = &recording.traffic;
@@ -85,7 +87,8 @@ impl Recording {
         (clients.max() < Some(traffic.clients.len())).then_some(recording)
     }
 
-    /// Whether a rule has this partition's topic as its input.
+    /// Whether the user's input-to-output rules (such as `in -> out`) name this partition's topic as an input of the
+    /// application.
     pub fn is_input(&self, partition: &Partition) -> bool {
         self.options
             .rules
@@ -106,9 +109,9 @@ impl Recording {
     }
 }
 
-/// Waits until the topics are quiet, and checks them. A client that is still connected may be about to send
-/// what is missing, so the check is then repeated until `settle` has passed. Fails if the traffic or the
-/// topics cannot be read.
+/// Checks an application's recorded Kafka traffic against the topics' contents, and returns the report. First waits for
+/// the topics in `options.rules` to stop growing. While records are missing and a connected client could still send
+/// them, repeats the check for up to `options.settle`. Fails if the traffic or the topics cannot be read.
 pub async fn verdict(
     handle: &ClusterHandle,
     spec: &ClusterSpec,

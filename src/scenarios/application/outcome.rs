@@ -73,7 +73,8 @@ pub struct StoredRecord {
 }
 
 impl StoredBatch {
-    /// The offset after its last record, unless it was compacted.
+    /// Returns the base offset plus the number of records. This is the offset after the batch, unless compaction has
+    /// removed some of its records.
     pub fn end(&self) -> i64 {
         self.offset.saturating_add(self.digests.len() as i64)
     }
@@ -90,8 +91,10 @@ impl PartitionLog {
         }
     }
 
-    /// Adds the next batch of a read with `read_uncommitted`. With `read_committed`, an open transaction would
-    /// hide the committed ones behind it. Fails if the batch cannot be decoded.
+    /// Adds the next fetched batch to this copy of the partition's log. Fails if the batch cannot be decoded.
+    ///
+    /// Fetch the batches with `read_uncommitted`: with `read_committed`, an open transaction would hide later committed
+    /// ones.
     pub fn add_batch(&mut self, topic: &str, batch: &Bytes) -> Result<(), RecordError> {
         let header = BatchHeader::parse(batch)?;
         if let Some(marker) = Marker::parse(batch)? {
@@ -118,7 +121,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// These records as a committed batch at the end of the log.
+    /// Summarizes `records` as a committed batch that starts at this log's end offset. Does not append the batch.
     pub fn describe(&self, topic: &str, records: &[Record]) -> StoredBatch {
         let wanted = records.iter().filter(|_| !self.sides.is_empty());
         let stored = wanted.map(|record| StoredRecord {

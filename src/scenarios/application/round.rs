@@ -63,7 +63,7 @@ pub enum RoundStatus {
 }
 
 impl Round {
-    /// In the order in which they run.
+    /// Returns all rounds of the crash test in the order in which they run. The first round injects no fault.
     pub fn all() -> impl Iterator<Item = Self> {
         let kills = STEPS
             .into_iter()
@@ -85,7 +85,8 @@ impl Round {
             .chain(others)
     }
 
-    /// The step that the service must have for this round.
+    /// Returns the Kafka API that the application under test must use for this crash test round to apply. `None` if the
+    /// round needs no particular API.
     pub fn step(self) -> Option<FaultApi> {
         match self {
             Self::KillBefore(step)
@@ -159,7 +160,8 @@ impl RoundStatus {
         }
     }
 
-    /// Whether a later round would be blamed for what this one has left.
+    /// Returns whether the crash test must stop because this round failed or was inconclusive. A later round would
+    /// report the same problems as its own.
     pub fn ends_the_test(&self) -> bool {
         matches!(self, Self::Undecided(_) | Self::Failed(_))
     }
@@ -184,7 +186,7 @@ impl RoundStatus {
 }
 
 impl CrashTestResult {
-    /// The round that decides the verdict; `None` if all have passed.
+    /// Returns the test round with the worst result, which decides the overall verdict. `None` if all rounds passed.
     pub fn worst(&self) -> Option<&RoundResult> {
         let open = self
             .rounds

@@ -86,11 +86,12 @@ impl FromStr for Side {
 }
 
 impl Rule {
+    /// Returns the application input that this rule checks, followed by the outputs.
     pub fn sides(&self) -> impl Iterator<Item = &Side> {
         std::iter::once(&self.input).chain(&self.outputs)
     }
 
-    /// The outputs as the user wrote them.
+    /// Formats the outputs in which this `--expect` rule looks for records, in command-line syntax: separated by `|`.
     pub fn output_text(&self) -> String {
         let outputs: Vec<String> = self.outputs.iter().map(Side::to_string).collect();
         outputs.join("|")
@@ -115,8 +116,9 @@ impl fmt::Display for Side {
 }
 
 impl Side {
-    /// The longest prefix that `exists` as a topic, because topic names may contain dots. `None` if there is
-    /// none, and for a command.
+    /// Extracts the topic name from a rule operand of the form `TOPIC` or `TOPIC.FIELD`. Topic names may contain dots,
+    /// so this picks the longest prefix for which `exists` is true. Returns `None` if no prefix is a topic, or if the
+    /// operand is a shell command.
     pub fn topic(&self, exists: impl Fn(&str) -> bool) -> Option<&str> {
         let Self::Topic(text) = self else { return None };
         let mut prefixes = std::iter::successors(Some(text.as_str()), |prefix| {
@@ -125,7 +127,8 @@ impl Side {
         prefixes.find(|name| exists(name))
     }
 
-    /// The path of the JSON field that follows the name of the topic; `None` if the side means the keys.
+    /// Returns the JSON field path `FIELD` if this side of the rule has the form `TOPIC.FIELD` for `topic`. Returns
+    /// `None` otherwise, such as for a plain `TOPIC`, which selects the record keys.
     pub fn field(&self, topic: &str) -> Option<&str> {
         let Self::Topic(text) = self else { return None };
         text.strip_prefix(topic)?.strip_prefix('.')

@@ -97,7 +97,8 @@ impl TopicReader {
         }
     }
 
-    /// The high watermarks of the topics of the rules. Fails if they cannot be read in time.
+    /// Returns the high watermark of each partition of the input and output topics that `rules` name. Fails if the
+    /// watermarks cannot be read in time.
     pub async fn rule_ends(
         &self,
         rules: &[Rule],
@@ -112,8 +113,8 @@ impl TopicReader {
         .await
     }
 
-    /// Waits until the high watermarks stop moving; false if the deadline passes first. Fails like
-    /// [`Self::rule_ends`].
+    /// Waits until the high watermarks of the topics that `rules` name stop moving. Returns `false` if `deadline`
+    /// passes first. Fails if the watermarks cannot be read in time.
     pub async fn wait_until_quiet(
         &self,
         rules: &[Rule],
@@ -131,8 +132,10 @@ impl TopicReader {
         Ok(false)
     }
 
-    /// Adds what is new to `topics`. It reads the offsets before the outputs, so that the output of a committed
-    /// input is there. Fails if the cluster cannot be read in time, or the command of a rule fails.
+    /// Updates `topics` with the cluster's new records and committed offsets. Fails if the cluster cannot be read in
+    /// time, or if an external command in `rules` fails.
+    ///
+    /// Offsets are read before records, so that every input that the application has committed is seen with its output.
     pub async fn update(
         &self,
         topics: &mut Topics,
@@ -270,8 +273,11 @@ impl TopicReader {
         Ok(())
     }
 
-    /// Asks all nodes, and keeps the highest epoch of each partition. A leader that was isolated a moment
-    /// ago may not know yet that it was replaced, and lacks the newest records.
+    /// Fetches metadata from all nodes and keeps, for each partition, the entry with the highest leader epoch. Fails if
+    /// no node responds.
+    ///
+    /// Asking one node is not enough: a recently isolated leader may still report itself, although it lacks the newest
+    /// records.
     pub async fn view(&self) -> Result<ClusterView, Unmet> {
         let asked = self
             .brokers
@@ -281,17 +287,19 @@ impl TopicReader {
         views.reduce(newest).ok_or_else(|| "no node answers".into())
     }
 
-    /// Connects to the leader of a partition. Fails if it has none, or that does not answer.
+    /// Connects to the leader of a partition. Fails if the partition has no leader, or the leader does not respond.
     pub async fn leader(&self, view: &ClusterView, partition: &Partition) -> Result<Admin, Unmet> {
         Ok(Admin::connect(self.leader_address(view, partition)?, self.timeout).await?)
     }
 
-    /// Connects to a coordinator. Fails if none is known, or it does not answer.
+    /// Connects to the coordinator of `key`, which is a group id or a transactional id. Fails if the coordinator is
+    /// unknown or does not respond.
     pub async fn coordinator(&self, of: CoordinatorOf, key: &str) -> Result<Admin, Unmet> {
         Ok(Admin::connect(self.coordinator_address(of, key).await?, self.timeout).await?)
     }
 
-    /// Fails if no node answers, or the coordinator is not known.
+    /// Looks up the address of the coordinator for `key`, which is a group id or a transactional id. Fails if no node
+    /// answers, or the coordinator is not known.
     pub async fn coordinator_address(
         &self,
         of: CoordinatorOf,

@@ -78,8 +78,8 @@ pub fn for_existing_cluster() -> Vec<Scenario> {
         .collect()
 }
 
-/// Upgrades a history header of the older format, which has no time limits: marks the checks that do not apply to
-/// its scenario as skipped. Leaves a newer header unchanged.
+/// Completes the header of an old-format history file by marking the checks that do not apply to its scenario as
+/// skipped. The old format is recognized by its missing `limits` field; other headers stay unchanged.
 pub fn complete_older_header(header: &mut Header) {
     if let (None, Ok(scenario)) = (header.limits, find(&header.scenario)) {
         let nodes = header.nodes.len() as u16;
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn fault_scenarios_reject_foreign_and_single_node_clusters() {
+    fn scenarios_that_inject_faults_reject_external_and_single_node_clusters() {
         let dirs = crate::supervisor::UserDirs {
             data_home: "/".into(),
             runtime: None,

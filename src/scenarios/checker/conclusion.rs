@@ -50,7 +50,7 @@ impl Conclusion {
         self.name().to_uppercase().replace('-', " ")
     }
 
-    /// The emoji in summaries.
+    /// Returns the emoji that represents this result in report summaries.
     pub fn sign(self) -> &'static str {
         match self {
             Self::Pass => "✅",

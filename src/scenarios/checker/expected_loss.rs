@@ -11,8 +11,10 @@ use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{History, Phase, ProduceOutcome};
 
-/// Checks the history again, ignoring acked records that the engine is allowed to lose. `strict` has the counts of
-/// the first check. `None` if the engine allows no loss, no record was lost, or no fault was shown to take effect.
+/// Checks a history again without the lost acked records, for a broker that is declared to allow such loss. `strict`
+/// has the record counts of the first check.
+///
+/// Returns `None` if the broker allows no loss, no record was lost, or no injected fault is known to have taken effect.
 pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict
@@ -109,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn an_allowed_loss_is_counted_and_gets_the_verdict_expected_loss() {
+    fn the_verdict_is_expected_loss_if_a_killed_broker_is_allowed_to_lose_acked_records() {
         let report = checked(killed(losing()), may_lose());
         assert_eq!(
             (report.verdict, report.counts.lost),
@@ -120,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_that_the_engine_does_not_allow_fails_the_check() {
+    fn the_checker_fails_a_run_whose_record_loss_breaks_the_guarantees_of_the_broker() {
         let healed = Event::Phase(PhaseMark {
             at: Micros(15),
             phase: Phase::After,
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invariant_that_the_engine_does_not_promise_is_not_checked() {
+    fn the_checker_skips_an_invariant_that_the_broker_under_test_does_not_guarantee() {
         let invariant = Invariant::AckedIsDurable;
         let excepted = vec![InapplicableInvariant {
             invariant,

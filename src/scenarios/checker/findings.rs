@@ -239,15 +239,16 @@ impl<'a> ViolationLog<'a> {
         });
     }
 
-    /// Notes that evidence is missing. The result is then "unknown", unless there is a violation.
+    /// Records that the history lacks data needed to check this invariant; `what` describes that data. The check's
+    /// result is then "unknown", unless it finds a violation.
     pub fn missing_evidence(&mut self, what: impl FnOnce() -> String) {
         if self.missing_evidence.len() < REMARKS {
             self.missing_evidence.push(what());
         }
     }
 
-    /// Adds a violation if the history is complete. If it is truncated, notes missing evidence instead, because an
-    /// unrecorded request could explain the finding.
+    /// Reports an invariant violation if the run's event history is complete. If the history is truncated, reports
+    /// missing evidence instead, because an unrecorded request could explain the apparent violation.
     pub fn broken_unless_truncated(
         &mut self,
         place: ViolationLocation,

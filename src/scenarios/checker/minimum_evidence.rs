@@ -3,7 +3,8 @@
 use crate::model::NodeId;
 use crate::scenarios::history::{EndReason, History, Micros, Phase, PhaseMark, TopicPartition};
 
-/// The reasons why the history has too little evidence for a pass, such as too few acks. Empty if it has enough.
+/// Returns the reasons why the recorded run proves too little to count as passed, such as too few acked records. The
+/// list is empty if the run proves enough.
 pub fn unmet(history: &History) -> Vec<String> {
     let mut reasons: Vec<String> = ending(history).into_iter().collect();
     reasons.extend(faults(history));

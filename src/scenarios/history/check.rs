@@ -165,7 +165,7 @@ fn check_transaction(transaction: &Transaction) -> Result<(), EventError> {
     transaction.values.iter().copied().try_for_each(numbers)
 }
 
-/// The number of values or records in an event.
+/// Returns how many Kafka records a history event covers, such as those produced, fetched or found by a search.
 pub fn records_in(event: &Event) -> u64 {
     match event {
         Event::Produce(attempt) => u64::from(attempt.values.1),

@@ -229,7 +229,8 @@ pub struct Expectation {
 }
 
 impl Expectation {
-    /// An expectation that failed at time `at`. `what` says what was expected, and `why` what happened instead.
+    /// Creates the record of a scenario assertion that failed at time `at`. `what` says what was expected, and `why`
+    /// says what happened instead.
     pub fn broken(at: Micros, what: &str, why: String) -> Self {
         Self {
             at,

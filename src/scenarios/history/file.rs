@@ -71,7 +71,8 @@ impl<W: Write> Recording<W> {
         Ok(recording)
     }
 
-    /// Appends an event. Fails if it contradicts the history, or cannot be written.
+    /// Appends an event to the test run's history and writes it to the output. Fails if the event contradicts what is
+    /// already recorded, or cannot be written.
     pub fn record(&mut self, event: Event) -> Result<(), RecordingError> {
         super::check::check(&self.history, &event)?;
         self.write(&event)?;

@@ -44,7 +44,8 @@ pub struct Header {
 }
 
 impl Header {
-    /// Why the engine does not promise an invariant. `None` if it does.
+    /// Returns the reason why the broker implementation under test is exempt from `invariant`, or `None` if it is not
+    /// exempt.
     pub fn exception(&self, invariant: Invariant) -> Option<&str> {
         let mut excepted = self.engine.iter().flat_map(|engine| &engine.excepted);
         let found = excepted.find(|excepted| excepted.invariant == invariant);
@@ -99,7 +100,7 @@ pub struct MinimumEvidence {
 }
 
 impl MinimumEvidence {
-    /// The minimum evidence for a scenario without faults.
+    /// Returns what a scenario without faults must record before it can pass: only a minimum number of acks.
     pub fn load() -> Self {
         Self {
             acks: LEAST_ACKS,
@@ -107,7 +108,8 @@ impl MinimumEvidence {
         }
     }
 
-    /// The minimum evidence for a scenario with this number of faults.
+    /// Returns the requirements for a scenario under load that can pass only if it has injected at least `faults`
+    /// faults.
     pub fn faults(faults: u32) -> Self {
         Self {
             faults,
@@ -115,7 +117,7 @@ impl MinimumEvidence {
         }
     }
 
-    /// The numbers of the topics on which this kind of client must have run.
+    /// Returns the numbers of the topics that a client of this kind must have used for the scenario to pass.
     pub fn topics_with(&self, kind: ClientKind) -> Vec<u32> {
         let own = self.clients.iter().filter(|(needed, _)| *needed == kind);
         own.map(|(_, topic)| *topic).collect()
@@ -128,7 +130,7 @@ impl MinimumEvidence {
         keeps.map_or(0, |keeps| (end - keeps).max(0))
     }
 
-    /// Requires that at least this many of the scenario's own expectations are checked.
+    /// Sets how many scenario-specific assertions a run must evaluate before it can pass.
     #[must_use]
     pub fn with_expectations(self, expectations: u32) -> Self {
         Self {

@@ -108,7 +108,8 @@ impl History {
         }
     }
 
-    /// Adds an event. Fails if it contradicts itself or the events before it.
+    /// Appends an event to the record of a test run. Fails if the event's fields are inconsistent with each other or
+    /// with earlier events.
     pub fn push(&mut self, event: Event) -> Result<(), EventError> {
         check::check(self, &event)?;
         self.add(event);

@@ -113,7 +113,7 @@ pub struct GapException {
 }
 
 impl GapException {
-    /// Whether this exception allows `client` to make no progress on `partition`.
+    /// Returns whether this exemption from the progress check applies to `client` on `partition`.
     pub fn covers(&self, client: LoadClient, partition: TopicPartition) -> bool {
         let client = (client.kind(), partition);
         self.only.as_ref().is_none_or(|only| only.contains(&client))
@@ -148,8 +148,8 @@ pub enum DelaySource {
     Sync,
 }
 
-/// How much longer `wait` may take on a slow machine: a weighted sum of the longest timer delay and the longest disk
-/// sync delay during or shortly before it.
+/// Returns how much to extend the time limit of `wait` because the test machine stalled. The result is a weighted sum
+/// of the longest timer delay and the longest disk sync delay during or shortly before the wait.
 pub fn extension(delays: &[MachineDelay], wait: &Range<Micros>) -> Duration {
     let longest = |source| {
         let overlapping = delays.iter().filter(|delay| {

@@ -256,7 +256,8 @@ pub enum UnexpectedKind {
 }
 
 impl Records {
-    /// Appends a record. Extends the last range if both the offset and the value id follow it directly.
+    /// Appends a record to the list, which is stored as ranges of consecutive offsets and value ids. A record that
+    /// continues the last range extends it.
     pub fn push(&mut self, offset: i64, value: ValueId) {
         if let Some(last) = self.values.last_mut()
             && last.end() == offset
@@ -411,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_applies_up_to_the_start_offset_of_the_next() {
+    fn a_leader_epoch_covers_all_offsets_up_to_the_start_of_the_next_epoch() {
         let mut records = Records::default();
         for (offset, epoch) in [(0, 1), (3, 1), (5, 4)] {
             records.push_epoch(offset, epoch);

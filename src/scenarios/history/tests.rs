@@ -252,7 +252,7 @@ fn a_history_round_trips_through_its_file() {
 }
 
 #[test]
-fn a_file_truncated_between_lines_has_no_end_event() {
+fn a_history_file_truncated_at_a_line_break_is_read_as_an_unfinished_run() {
     let (history, file) = stored();
     let lines = lines(&file);
     for kept in 1..lines.len() {
@@ -279,7 +279,7 @@ fn a_file_truncated_within_a_line_reports_that_line() {
 }
 
 #[test]
-fn an_edited_file_is_detected() {
+fn loading_a_history_file_fails_if_a_line_was_changed_removed_or_added() {
     let (_, file) = stored();
     let text = String::from_utf8(file).unwrap();
     let edited = text.replace("\"base\":0", "\"base\":1");
@@ -295,7 +295,7 @@ fn an_edited_file_is_detected() {
 }
 
 #[test]
-fn another_format_version_or_file_type_is_rejected() {
+fn the_history_reader_rejects_an_unsupported_format_version_or_file_type() {
     let (_, file) = stored();
     let text = String::from_utf8(file).unwrap();
     let later = text.replace("{\"version\":1", "{\"version\":2,\"new\":1");
@@ -309,7 +309,7 @@ fn another_format_version_or_file_type_is_rejected() {
 }
 
 #[test]
-fn inconsistent_events_are_rejected() {
+fn reading_a_history_file_rejects_events_with_invalid_offsets_times_or_partitions() {
     let (_, file) = stored();
     let text = String::from_utf8(file).unwrap();
     let cases = [

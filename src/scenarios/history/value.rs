@@ -39,12 +39,13 @@ pub enum ParsedValue {
     Unexpected(UnexpectedKind, u64),
 }
 
-/// The hash of a topic's name, which values contain instead of the name.
+/// Returns the CRC-32C of a topic name. Each test record carries this hash in its value to identify its topic.
 pub fn topic_hash(name: &str) -> u32 {
     crc32c::crc32c(name.as_bytes())
 }
 
-/// Encodes a value with `len` bytes, or with [`MIN_VALUE_LEN`] bytes if that is more.
+/// Builds the value of a test record from `header`, a checksum and padding. The result is `len` bytes long, but at
+/// least [`MIN_VALUE_LEN`].
 pub fn encode_value(header: &ValueHeader, len: usize) -> Vec<u8> {
     let len = len.max(MIN_VALUE_LEN);
     let mut bytes = Vec::with_capacity(len);
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_detected() {
+    fn the_record_value_parser_detects_any_single_flipped_bit() {
         let sound = encode_value(&header(), 64);
         for bit in 0..sound.len() * 8 {
             let mut bytes = sound.clone();
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_value_is_corrupt_and_one_from_another_run_is_foreign() {
+    fn the_parser_distinguishes_a_truncated_record_value_from_one_written_by_another_run() {
         let bytes = encode_value(&header(), 64);
         let kind = |bytes: &[u8], run| match parse_value(bytes, run) {
             ParsedValue::Unexpected(kind, _) => Some(kind),
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn different_unrecognized_values_do_not_compare_equal() {
+    fn parsing_keeps_different_record_values_distinct_even_if_their_format_is_unknown() {
         assert_ne!(parse_value(b"a", 7), parse_value(b"b", 7));
         assert_eq!(parse_value(b"a", 7), parse_value(b"a", 7));
     }

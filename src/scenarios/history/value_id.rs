@@ -121,13 +121,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_id_encodes_its_lane() {
+    fn a_value_id_is_displayed_as_its_stream_number_and_its_position_in_that_stream() {
         assert_eq!(ValueId::of(3, 17).to_string(), "v3.17");
         assert_eq!(ValueId::of(3, 17).0 + 1, ValueId::of(3, 18).0);
     }
 
     #[test]
-    fn a_value_id_is_parsed_from_its_name() {
+    fn a_value_id_round_trips_through_its_text_form() {
         let value = ValueId::of(3, 17);
         assert_eq!(ValueId::named(&value.to_string()), Some(value));
         for name in [
@@ -146,7 +146,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn range_sets_behave_like_plain_sets(
+        fn a_set_stored_as_ranges_counts_and_intersects_like_a_set_of_single_values(
             a in proptest::collection::vec((0u64..60, 0u64..9), 0..9),
             b in proptest::collection::vec((0u64..60, 0u64..9), 0..9),
         ) {

@@ -36,8 +36,9 @@ pub struct Gap {
 }
 
 impl ClientProgress<'_> {
-    /// Converts a gap to an interval for reports, labeled with the client and its partition. The interval ends where
-    /// the gap ends. Time in which no progress was required is cut from its start.
+    /// Converts a period in which this client made no progress to a report interval, labeled with the client and its
+    /// partition. The interval ends with the period, but is shorter by the time in which the client was allowed to
+    /// stall.
     pub fn interval(&self, history: &History, gap: &Gap) -> Interval {
         let partition = history.name_of(self.span.partition);
         Interval {
@@ -54,8 +55,10 @@ impl ClientProgress<'_> {
     }
 }
 
-/// Measures how long each client waited for progress in each partition. Time does not count while the partition has no
-/// majority, the scenario allows a gap, or the only node that the client reads from is down.
+/// Measures how long each client waited for acks or records on each partition.
+///
+/// Excludes the periods in which no progress is expected: the partition has no majority, the scenario allows a stall,
+/// or the only node that the client reads from is down.
 pub fn progress(history: &History) -> Vec<ClientProgress<'_>> {
     let mut no_majority = HashMap::new();
     let measured = history.spans.iter().map(|span| {
@@ -131,8 +134,8 @@ fn advances(positions: impl Iterator<Item = OffsetAtTime>) -> Vec<OffsetAtTime> 
     positions
 }
 
-/// The positions that a consumer has to reach, sorted by time and offset: the end of each acked
-/// batch. With `read_committed`, a batch is available when its transaction is committed.
+/// Returns the end offset of each acked batch and the time at which `client` could first read it, sorted by time and
+/// offset. That is the time of the ack or, for a `read_committed` consumer, of the transaction's commit.
 pub fn available(
     history: &History,
     client: LoadClient,
@@ -178,7 +181,9 @@ fn first_offsets(history: &History, partition: TopicPartition) -> HashMap<ValueI
     offsets
 }
 
-/// The positions that a consumer has read or committed, in the order of recording.
+/// Returns a consumer's progress in a partition as timestamped offsets, in recorded order. For
+/// `LoadClient::GroupCommits`, these are the accepted offset commits. For other clients, they are the end offsets of
+/// their reads.
 pub fn reached(
     history: &History,
     client: LoadClient,
@@ -198,7 +203,7 @@ pub fn reached(
     }))
 }
 
-/// The records of each response that a consumer got, with its time.
+/// Returns the arrival time and the records of each fetch response that the consumer `client` received for `partition`.
 pub fn received(
     history: &History,
     client: LoadClient,
@@ -275,7 +280,7 @@ fn back_at(history: &History, client: LoadClient, fault: &RecordedFault) -> Micr
     }
 }
 
-/// Whether `client` reads from one fixed node, and that node is down at the end of the history.
+/// Returns whether `client` reads from one fixed node, and that node is down at the end of the recorded test run.
 pub fn is_down(history: &History, client: LoadClient) -> bool {
     stops_of(history, client).any(|fault| fault.ended.is_none())
 }

@@ -56,8 +56,8 @@ impl LeaderLoss<'_> {
         self.fault.began.kind == FaultKind::Stop
     }
 
-    /// From the fault until a surviving node first names the new leader in a Metadata response. `None` if no
-    /// response does.
+    /// Returns the election time: the interval from the fault until a surviving node first names a new leader in a
+    /// Metadata response. Returns `None` if no response names one.
     pub fn election(&self, history: &History) -> Option<Interval> {
         let named = history
             .metadata_of(self.partition)
@@ -71,8 +71,8 @@ impl LeaderLoss<'_> {
         Some(self.measured(history, self.began(), named))
     }
 
-    /// From the fault to the new leader's first ack. If the old leader still acked after the fault, the
-    /// outage begins with its last ack. `None` if no new leader acked.
+    /// Returns the interval in which the partition acked no writes. It starts at the fault, or at the old leader's last
+    /// ack if that is later, and ends at the new leader's first ack. Returns `None` if no new leader acked.
     pub fn outage(&self, history: &History, acks: &Acks) -> Option<Interval> {
         let after = acks.after(self.partition, self.began());
         // Acks of the old leader can end the outage, too, if it was restarted and elected again.

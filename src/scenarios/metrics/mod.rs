@@ -69,7 +69,8 @@ impl Metrics {
     }
 }
 
-/// Computes the durations and counts of a run. An event that happened several times counts with its longest duration.
+/// Computes the metrics of a scenario run, such as the election time and record counts. If an event such as an election
+/// happened several times, its longest duration is reported.
 pub fn measure(history: &History) -> Metrics {
     let acks = Acks::of(history);
     let losses = leader_losses(history, &acks);
@@ -108,8 +109,8 @@ fn seen<T>(all: impl IntoIterator<Item = (Metric, Option<T>)>) -> BTreeMap<Metri
         .collect()
 }
 
-/// Returns the time of each leader election, with its partition. Elections without a Metadata
-/// response that names the new leader are left out.
+/// Returns the partition and the time interval of each leader election in the history. An election is left out if no
+/// recorded Metadata response names its winner.
 pub fn elections(history: &History) -> Vec<(TopicPartition, Interval)> {
     let losses = leader_losses(history, &Acks::of(history));
     let seen = losses.iter().filter_map(|loss| {

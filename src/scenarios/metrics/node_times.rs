@@ -9,7 +9,8 @@ use crate::scenarios::history::{
     FaultKind, History, Micros, NodeChange, NodeEvent, TopicPartition,
 };
 
-/// From the first start of a node process to the first [`FORMED`] milestone. `None` if either is missing.
+/// Returns the cluster's startup interval: from the first start of a node process until the cluster is first ready
+/// ([`FORMED`]). `None` if the history lacks either event.
 pub fn formation(history: &History) -> Option<Interval> {
     let formed = history.milestones.iter().filter(|one| one.what == FORMED);
     Some(Interval {

@@ -17,7 +17,8 @@ pub fn replicated(history: &History) -> Option<u64> {
     sum(counts)
 }
 
-/// The number of acked records that at least one replica returned. `None` if a replica was not read.
+/// Counts the acked records that are on at least one replica at the end of the scenario. Returns `None` if the log of
+/// any replica was not read.
 pub fn recovered(history: &History) -> Option<u64> {
     let counts = acked(history).map(|(partition, acked)| {
         let anywhere = values(final_logs(history, partition)?);
@@ -26,7 +27,8 @@ pub fn recovered(history: &History) -> Option<u64> {
     sum(counts)
 }
 
-/// The number of acked records that every kind of consumer received. `None` if no consumer ran.
+/// Counts the acked records that were received by all consumer types that read their partition (plain, group,
+/// read-committed). Returns `None` if no consumer ran.
 pub fn consumed(history: &History) -> Option<u64> {
     let counts = acked(history).filter_map(|(partition, acked)| {
         let mut kinds = BTreeMap::<_, Vec<&Records>>::new();

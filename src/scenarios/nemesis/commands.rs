@@ -59,8 +59,10 @@ impl fmt::Debug for FaultCommands {
 }
 
 impl FaultCommands {
-    /// Parses the file of `--fault-commands`. `show` gets each command before it runs. `temp` is a directory
-    /// for the commands' output. Fails for invalid TOML or an unknown placeholder.
+    /// Parses the `--fault-commands` file, which holds the user's commands to kill, stop, start, pause and resume a
+    /// broker. Fails on invalid TOML or an unknown placeholder.
+    ///
+    /// `show` is called with each command before it runs. `temp` is a directory for the commands' output.
     pub fn parse(
         text: &str,
         temp: PathBuf,
@@ -81,7 +83,8 @@ impl FaultCommands {
         Ok(Self { file, temp, show })
     }
 
-    /// Why a fault cannot be injected and undone. `None` if both commands exist.
+    /// Returns a message if the user did not configure both a command that injects the fault `kind` and a command that
+    /// undoes it. Returns `None` if both exist.
     pub fn lacks(&self, kind: FaultKind) -> Option<&'static str> {
         self.pair(kind).err()
     }
@@ -176,8 +179,8 @@ impl RemoteNodes {
         Ok(connections)
     }
 
-    /// Runs the command of a fault for all nodes at once, and returns a description of the observed effects. Fails if a
-    /// command fails or has no effect.
+    /// Injects the fault `kind` by running the user's command for all `nodes` concurrently. Returns a description of
+    /// the observed effects. Fails if a command fails or has no effect.
     pub async fn inject(
         &self,
         kind: FaultKind,
@@ -209,8 +212,8 @@ impl RemoteNodes {
         proof.await.map_err(|error| failed(&command, &error))
     }
 
-    /// Runs the command that ends a fault for all nodes at once, and waits until they answer. If a command fails or a
-    /// node does not answer, returns the first such error after all nodes were tried.
+    /// Ends the fault `kind` by running the user's undo command for all `nodes` concurrently, and waits until the nodes
+    /// respond. Tries every node, then returns the first error: a failed command or a node that does not respond.
     pub async fn undo(&self, kind: FaultKind, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let undone = nodes.iter().map(|node| self.undo_one(kind, *node));
         join_all(undone).await.into_iter().collect()

@@ -65,8 +65,8 @@ impl BegunFault {
 }
 
 impl Nemesis {
-    /// With `lasting`, the supervisor ends every fault after that time at the latest, so that a
-    /// killed scenario leaves none behind.
+    /// Creates the fault injector of a scenario run. If `lasting` is set, the supervisor ends every fault after at most
+    /// that time, so that a killed scenario leaves no fault active.
     pub fn new(injector: Injector, context: &RunContext, lasting: Option<Duration>) -> Self {
         Self {
             injector,
@@ -76,7 +76,8 @@ impl Nemesis {
         }
     }
 
-    /// Fails for a cluster without a supervisor.
+    /// Returns the handle for controlling the cluster through its supervisor process. Fails for an external cluster,
+    /// which has no supervisor.
     pub fn handle(&self) -> Result<&ClusterHandle, ScenarioError> {
         match &self.injector {
             Injector::Supervisor(handle) => Ok(handle),
@@ -86,7 +87,8 @@ impl Nemesis {
         }
     }
 
-    /// Injects any fault. Does not wait for a new leader, which other faults may prevent for seconds.
+    /// Injects a fault of any kind and returns the number that identifies it. Does not wait for a leader election
+    /// afterward, because other active faults may delay one for seconds.
     pub async fn inject(&mut self, fault: Fault) -> Result<FaultNumber, ScenarioError> {
         let number = match &fault {
             Fault::Process(node, fault) => self.begin((*fault).into(), &[*node], Vec::new()),
@@ -120,12 +122,13 @@ impl Nemesis {
         self.signal(ProcessFault::Kill, nodes).await
     }
 
-    /// [`Self::kill`] with SIGTERM.
+    /// Sends SIGTERM to all `nodes` at the same moment. If one of them is the metadata leader, waits for a new leader.
     pub async fn stop(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Stop, nodes).await
     }
 
-    /// [`Self::kill`] with SIGSTOP.
+    /// Pauses the nodes at the same moment with SIGSTOP, and returns the id of this fault. If one is the metadata
+    /// leader, waits for a new leader.
     pub async fn pause(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Pause, nodes).await
     }
@@ -199,8 +202,8 @@ impl Nemesis {
             .await
     }
 
-    /// Makes killed nodes drop their unsynced data when they start again. End this fault only after
-    /// that start, because its end checks whether the nodes have dropped the data.
+    /// Simulates a power loss on nodes that were already killed: they drop their unsynced data when they restart.
+    /// Restart them before ending this fault, because ending it verifies that the data was dropped.
     pub async fn cut_power(
         &mut self,
         nodes: &[NodeId],
@@ -216,8 +219,8 @@ impl Nemesis {
         Ok(number)
     }
 
-    /// Waits until a client fault has hit as many requests as its count allows, which proves and ends it.
-    /// Fails if that takes longer than `within`.
+    /// Waits until a fault that targets a fixed number of client requests has affected that many. Then records the
+    /// fault as confirmed and ended. Fails if the wait takes longer than `within`.
     pub async fn wait_until_used(
         &mut self,
         number: FaultNumber,
@@ -254,8 +257,8 @@ impl Nemesis {
         self.links_answer(&healed, "healed links carry bytes").await
     }
 
-    /// Ends a fault without waiting until the affected nodes or links work again. Fails if a node gets no
-    /// new process.
+    /// Ends an injected fault without waiting until the affected nodes or links work again. Fails if a killed or
+    /// stopped node cannot be restarted.
     pub async fn end_early(&mut self, number: FaultNumber) -> Result<(), ScenarioError> {
         let Some(active) = self.active.get(&number).cloned() else {
             return Ok(());

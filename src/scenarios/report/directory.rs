@@ -81,9 +81,10 @@ pub fn create_history(dir: &Path, scenario: &str, number: usize) -> io::Result<F
     create(&directory.join("history.jsonl"))
 }
 
-/// Copies the files of a scenario's `number`-th run beside its history, and stores their location in the
-/// run's report. Data directories are copied only if the run did not pass. Call this before the files of the
-/// cluster are removed. Fails if a file cannot be copied.
+/// Copies the node logs of a scenario's `number`-th run into the report directory `dir`, and stores their location in
+/// `run`. If the run did not pass, also copies the nodes' data directories.
+///
+/// Call this before the cluster's files are removed. Fails if a file cannot be copied.
 pub fn keep(
     dir: &Path,
     number: usize,

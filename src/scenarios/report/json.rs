@@ -17,7 +17,7 @@ pub fn data(report: &Report) -> Value {
     with_scenarios(report, scenario)
 }
 
-/// The content of `report.json`: [`data`] and the runs of each scenario.
+/// Builds the content of `report.json`: the summary that [`data`] returns, plus the details of each scenario run.
 pub fn full(report: &Report) -> Value {
     let mut full = with_scenarios(report, |one| {
         let mut data = scenario(one);

@@ -121,7 +121,8 @@ fn violation_text(violation: &Violation) -> String {
     text
 }
 
-/// One test case for each round of `crash-test`, and one for the verdict.
+/// Renders the report as JUnit XML. Each round of the `crash-test` command becomes a test case, and so does the overall
+/// result.
 pub fn application_junit(report: &ApplicationReport) -> String {
     let case = |name: String, mut status: TestCaseStatus, reason: &str| {
         status.set_message(reason);

@@ -135,8 +135,8 @@ impl ScenarioReport {
         }
     }
 
-    /// The first run that has the same conclusion as the scenario. Summaries show its reasons and
-    /// the command that repeats it.
+    /// Returns the run that represents this scenario in summaries: the first run whose result equals the scenario's
+    /// overall result.
     pub fn reported_run(&self) -> &RunReport {
         let conclusion = self.conclusion();
         let mut runs = self.runs.iter();

@@ -64,14 +64,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_become_titles() {
+    fn hyphenated_names_are_converted_to_title_case() {
         assert_eq!(title("clean-startup"), "Clean Startup");
         assert_eq!(title("chaos"), "Chaos");
         assert_eq!(title(""), "");
     }
 
     #[test]
-    fn short_durations_get_a_third_decimal() {
+    fn durations_of_a_few_milliseconds_are_shown_as_seconds_with_three_decimals() {
         let shown = |micros| seconds(Duration::from_micros(micros));
         assert_eq!(shown(210_400), "0.21s");
         assert_eq!(shown(3_400), "0.003s");

@@ -34,8 +34,8 @@ pub fn in_sync(views: &[(NodeId, ClusterView)], topic: &str, partitions: u32) ->
     Ok(())
 }
 
-/// Compares two descriptions of a topic. A node with an earlier version of Metadata may lack the topic's id
-/// and the leader epochs. Fails at the first other difference.
+/// Checks that two nodes report the same metadata for a topic, and fails at the first difference. A missing topic id or
+/// leader epoch is not a difference, because older Metadata versions lack these fields.
 pub fn check_same_topic(one: &TopicView, other: &TopicView) -> Result<(), Unmet> {
     let mut pairs = one.partitions.iter().zip(&other.partitions);
     if let Some((left, right)) = pairs.find(|(left, right)| !is_same_partition(left, right)) {
@@ -75,8 +75,10 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Returns each advertised broker address whose host differs from the one in `known`, with the node that lists it.
-/// Fails if a port differs, the nodes report different cluster ids, or a node names no listed broker as controller.
+/// Checks the nodes' Metadata responses against the `known` broker addresses. Returns the addresses that differ only in
+/// their host, each with the node that advertised it.
+///
+/// Fails if a port differs, the cluster ids differ, or a response's controller is not among its brokers.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_in_a_topic_is_reported() {
+    fn the_in_sync_check_fails_if_brokers_report_different_metadata_for_a_topic() {
         let check = |change: fn(&mut ClusterView)| {
             in_sync(&views(change), "orders", 1).map_err(|unmet| unmet.to_string())
         };

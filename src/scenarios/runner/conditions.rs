@@ -51,8 +51,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until a node has a non-empty file of every class that can be damaged; some stay empty until a segment is
-    /// sealed. Fails on a timeout, or if chronik-dev does not run the nodes.
+    /// Waits until `node` has a non-empty file of every kind that a disk fault can damage. Some kinds stay empty until
+    /// a log segment rolls. Fails on a timeout, or if chronik-dev does not run the nodes.
     pub async fn has_all_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
         let dir = self.nemesis()?.handle()?.dir().node_data(node);
@@ -99,8 +99,10 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Keeps a transaction open on partition 0 of `output` until [`Self::end_transactions`]. Then waits until that
-    /// partition has acked enough further records to seal a segment. Fails on a timeout.
+    /// Holds a transaction open on partition 0 of `output`, and waits until enough further records are acked there to
+    /// roll a segment. `input` is the topic that the transactional client consumes. Fails on a timeout.
+    ///
+    /// The transaction stays open until [`Self::end_transactions`].
     pub async fn keep_transaction_open(
         &mut self,
         input: &LoadTopic,
@@ -135,7 +137,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Aborts the transactions that were kept open.
+    /// Lets the test clients abort the transactions that the scenario made them keep open. Does not wait for the
+    /// aborts.
     pub fn end_transactions(&mut self) {
         self.workloads.iter().for_each(Workload::end_transaction);
         self.blocked = None;
@@ -287,13 +290,11 @@ fn is_complete(node: &NodeStatus, goal: &BTreeMap<PartitionKey, i64>) -> Result<
 }
 
 impl ScenarioRun {
-    /// Waits until a new cluster is usable: every broker lists all brokers, all nodes agree on the
-    /// metadata leader, a record written with acks=all can be read from every replica, and the
-    /// metrics ports answer.
+    /// Waits until a new cluster is usable: every broker lists all brokers, all nodes agree on the metadata leader,
+    /// every replica of a temporary topic returns a record written with acks=all, and the metrics ports respond.
     ///
-    /// The topic for this test is deleted afterwards and does not appear in the history. A check that fails is
-    /// recorded, and the scenario goes on to its fault. Fails if the topic cannot be created, or on an error other than
-    /// a timeout.
+    /// A step that times out is recorded as a failed check, and the scenario continues. Fails on any other error, or if
+    /// the temporary topic cannot be created. That topic's traffic is not recorded.
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
         self.expect_in_time(self.all_listed().await)?;
@@ -463,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_complete_when_it_has_all_committed_records() {
+    fn a_replica_counts_as_caught_up_once_it_has_all_committed_records() {
         let leader = replica(1, "leader", 10, &[1, 2]);
         let goal = high_watermarks(&[leader, replica(2, "follower", 4, &[1, 2])]);
         let says = |replica: NodeStatus| is_complete(&replica, &goal).map_err(drop);

@@ -22,7 +22,8 @@ pub const IN_FLIGHT: Duration = Duration::from_millis(100);
 const UNSETTLED: &str = "the running group has not ended its rebalance with all members";
 
 impl ScenarioRun {
-    /// Records whether an expectation was met.
+    /// Records in the run's history whether a condition that the scenario requires was met. `what` describes the
+    /// condition. An error in `met` says why it was not met.
     pub fn expect(&self, what: &str, met: Result<(), Unmet>) {
         self.note_expectation(
             what,
@@ -35,7 +36,7 @@ impl ScenarioRun {
         );
     }
 
-    /// Records why an expectation could not be checked.
+    /// Records that the scenario could not check the condition described by `what`, with the reason `why`.
     pub fn not_observed(&self, what: &str, why: String) {
         self.note_expectation(what, ExpectationResult::NotObserved { why });
     }
@@ -50,8 +51,8 @@ impl ScenarioRun {
         }));
     }
 
-    /// Records a missed deadline as a failed expectation and lets the scenario go on. Returns any other
-    /// error.
+    /// Lets the scenario continue after a timeout: if `waited` is a timeout error, records a failed check for the
+    /// report and returns `Ok`. Returns any other result unchanged.
     pub fn expect_in_time(&self, waited: Result<(), ScenarioError>) -> Result<(), ScenarioError> {
         match waited {
             Err(ScenarioError::TimedOut { what, within, last }) => {
@@ -62,7 +63,8 @@ impl ScenarioRun {
         }
     }
 
-    /// Records the expectation `what`, which fails if a record sent more than [`IN_FLIGHT`] after `since` was acked.
+    /// Checks that no record sent after `since` was acked, and records the result under the description `what`. Records
+    /// sent within the grace period [`IN_FLIGHT`] are exempt.
     pub fn expect_no_acks(&self, what: &str, since: Micros) {
         let acked = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
@@ -81,9 +83,11 @@ impl ScenarioRun {
         self.expect(what, acked.map_or(Ok(()), Err));
     }
 
-    /// Checks that a new producer and a new group can start through each broker, and that running groups finish
-    /// rebalancing. The checks run concurrently within the scenario's time limit for consumers. A timeout
-    /// is recorded as a failed expectation, not returned.
+    /// Checks that a new producer and a new consumer group can start through each broker, and that running groups
+    /// finish rebalancing.
+    ///
+    /// The checks run concurrently and must finish within the scenario's time limit for consumers. A timeout is
+    /// recorded in the run's history as a failed check; it is not returned as an error.
     pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());
@@ -149,13 +153,15 @@ impl ScenarioRun {
         .await
     }
 
-    /// Returns `limit` plus an allowance for this machine's timer and disk delays between `since` and now.
+    /// Extends the timeout `limit`, so that a slow machine does not fail the scenario. The extra time depends on the
+    /// timer and disk delays measured from `since` until now.
     pub fn extended(&self, limit: Duration, since: Micros) -> Duration {
         let (recorder, wait) = (&self.context.recorder, since..self.now());
         limit + recorder.with_history(|history| extension(&history.delays, &wait))
     }
 
-    /// Allows all clients to make no progress until the returned guard is dropped. Reports show `why`.
+    /// Exempts all clients from the check for stalled progress until the returned guard is dropped. Reports show `why`
+    /// as the reason.
     pub fn except_gaps(&self, why: &str) -> ActiveException {
         let now = self.now();
         ActiveException {
@@ -179,13 +185,14 @@ pub struct ActiveException {
 }
 
 impl ActiveException {
-    /// Limits the exception to these clients.
+    /// Restricts this exemption from the progress check to `clients`. It then does not excuse a stall of any other
+    /// client.
     pub fn only(mut self, clients: &[(ClientKind, TopicPartition)]) -> Self {
         self.exception.only = Some(clients.to_vec());
         self
     }
 
-    /// Whether this exception allows `client` to make no progress on `partition`.
+    /// Whether this exemption from the progress check applies to `client` on `partition`.
     pub fn covers(&self, client: LoadClient, partition: TopicPartition) -> bool {
         self.exception.covers(client, partition)
     }
@@ -199,7 +206,8 @@ impl Drop for ActiveException {
     }
 }
 
-/// Builds the failed expectation for a wait for `what` that timed out at `at`. `last` is the last observed status.
+/// Builds the history entry for a failed scenario assertion: the condition `what` was not met within the timeout
+/// `within`. `at` is when the wait ended, and `last` is the last observed status.
 pub fn missed_deadline(at: Micros, what: &str, within: Duration, last: String) -> Expectation {
     let what = format!("{what} within {} s", within.as_secs_f64());
     Expectation {

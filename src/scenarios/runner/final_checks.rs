@@ -33,9 +33,10 @@ impl ScenarioRun {
         self.read_committed().await
     }
 
-    /// Heals all faults and records every node's metadata. Called when a scenario could not go on,
-    /// because outdated metadata on a node may be the reason. If a fault cannot be healed, records
-    /// nothing: the clean-up tries again and reports the error.
+    /// Ends all injected faults and records every node's metadata. This helps to diagnose an aborted scenario, which
+    /// stale metadata may have caused.
+    ///
+    /// Records nothing if a fault cannot be ended. The later cleanup retries that fault and reports the error.
     pub async fn heal_and_record_metadata(&mut self) {
         self.step("reading the metadata of all nodes");
         let failures = match &mut self.nemesis {
@@ -190,8 +191,8 @@ impl ScenarioRun {
         Ok(self.durable_end(partition).max(end.end))
     }
 
-    /// The offset after the last record that was acked and must not be lost. If faults may lose acked
-    /// records, only the acks of the last phase count.
+    /// Returns the offset after the last acked record that the partition must still hold. If the scenario allows its
+    /// faults to lose acked records, only records sent in the scenario's latest phase count.
     pub fn durable_end(&self, partition: TopicPartition) -> i64 {
         if self.plan.allowed_loss().is_none() {
             return self.acked_end(partition);
@@ -234,9 +235,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Records every node's metadata, once all nodes agree on leaders and full ISRs or the deadline has passed. The
-    /// checker compares the last response of each node, so the observers must not record any later ones. Fails if a
-    /// node does not respond in time.
+    /// Records each node's final Metadata response for the checker to compare. First stops the background metadata
+    /// polling, so that no later response is recorded, and waits up to a time limit for all nodes to report the same
+    /// leaders and full ISRs. Fails if a node does not respond in time.
     pub async fn read_metadata(&mut self) -> Result<(), ScenarioError> {
         abort(&mut self.observers).await;
         let alike = until(

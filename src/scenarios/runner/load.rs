@@ -16,8 +16,8 @@ const DRAINED: &str = "every record is acked or rejected";
 const LIMITS_FOR_BACKLOG: u32 = 6;
 
 impl ScenarioRun {
-    /// Prepares the clients of a topic and starts their load. Fails if no broker returns a producer id in
-    /// time.
+    /// Starts the test producers and consumers that `clients` specifies on `topic`. Fails if no broker returns a
+    /// producer id in time.
     pub async fn load(
         &mut self,
         topic: &LoadTopic,
@@ -42,7 +42,8 @@ impl ScenarioRun {
             .add_list_offsets(&self.context, topic);
     }
 
-    /// Waits until the clients of [`Self::list_offsets`] have a new answer for each partition. Fails on a timeout.
+    /// Waits until the pollers started by [`Self::list_offsets`] have received a new ListOffsets response for each
+    /// partition of `topic`. Fails on a timeout.
     pub async fn offsets_are_listed(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         let since = self.now();
         until_now("each leader answers ListOffsets", self.limit(), || {
@@ -70,8 +71,8 @@ impl ScenarioRun {
         }
     }
 
-    /// Adds a member to each running group, and starts new groups and producers. A timeout is recorded as a failed
-    /// expectation, not returned.
+    /// Adds a member to each running consumer group, and starts new groups and producers. If these clients time out,
+    /// records a failure of the scenario instead of returning an error.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         self.rebalance();
         self.new_clients_start().await?;
@@ -96,14 +97,14 @@ impl ScenarioRun {
         self.loaded.push(output.clone());
     }
 
-    /// Stops the clients of one topic, after its consumers have reached the last acked record. A timeout is recorded as
-    /// a failed expectation, not returned.
+    /// Stops the test clients of one topic, after its consumers have read the last acked record. If that wait times
+    /// out, records a failed check in the run's history instead of returning an error.
     pub async fn end_load(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.end_loads(|number| number == topic.number).await
     }
 
-    /// Stops the clients of all topics, after the consumers have reached the last acked record. A timeout is recorded
-    /// as a failed expectation, not returned.
+    /// Waits until the consumers have read the last acked record, then stops the clients of all topics. If the wait
+    /// times out, records a failed check in the run's history instead of returning an error.
     pub async fn end_all_load(&mut self) -> Result<(), ScenarioError> {
         self.step("finishing the load");
         self.end_loads(|_| true).await
@@ -147,8 +148,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Waits until each consumer and group has consumed a record that was acked at or after `since`. This keeps a fault
-    /// active long enough to detect a stalled consumer. A timeout is recorded as a failed expectation, not returned.
+    /// Waits until each consumer and consumer group has read a record that was acked at or after `since`. Scenarios
+    /// call this before they end a fault, to detect consumers that stall during it. A timeout is recorded as a failed
+    /// check of the run; it does not return an error.
     pub async fn wait_for_consumers(&self, since: Micros) -> Result<(), ScenarioError> {
         let first = |acked: &[OffsetAtTime]| acked.iter().find(|ack| ack.at >= since).copied();
         let mut goals = self.consumer_goals(|_| true, first);
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_wait_lasts_up_to_six_times_its_timeout_while_the_client_makes_progress() {
+    async fn the_timeout_for_a_client_is_extended_up_to_sixfold_while_the_client_makes_progress() {
         assert_eq!(given_up_after(0).await, Duration::from_millis(5));
         assert_eq!(given_up_after(1).await, Duration::from_millis(30));
     }

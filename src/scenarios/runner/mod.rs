@@ -132,7 +132,8 @@ impl RunPlan {
         request.saturating_sub(ATTEMPT_TIMEOUT) + 4 * self.round_trip
     }
 
-    /// Why a fault may lose acked records with this engine and these settings. `None` if no loss is allowed.
+    /// Returns the reason why the broker under test is allowed to lose acked records with this run's settings, such as
+    /// `acks=1`. Returns `None` if no loss is allowed.
     pub fn allowed_loss(&self) -> Option<String> {
         let may_lose = &self.engine.file()?.may_lose;
         let acks = (self.acks == Acks::One).then_some(("acks", "1"));

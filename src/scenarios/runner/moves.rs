@@ -59,8 +59,8 @@ pub struct Mover {
 }
 
 impl Mover {
-    /// Asks a broker to move a partition. Returns when the target is stored. Fails if the broker is
-    /// unreachable or rejects the reassignment.
+    /// Asks `broker` to reassign a partition to the replicas in `target`. Returns when the reassignment is accepted,
+    /// without waiting for it to finish. Fails if the broker is unreachable or rejects it.
     pub async fn start(&self, broker: NodeId, target: &Placement) -> Result<(), CallError> {
         self.reassign(broker, target, Some(&target.replicas)).await
     }
@@ -83,8 +83,10 @@ impl Mover {
             .await
     }
 
-    /// Polls `broker` until it no longer lists the partition's reassignment, a request fails, or `within` has passed.
-    /// Returns whether it was ever listed. A listed reassignment that overlapped a fault is recorded in the history.
+    /// Waits for a partition's reassignment to finish by polling `broker`. Gives up if a request fails or `within` has
+    /// passed. Returns whether the broker ever listed the reassignment.
+    ///
+    /// If the reassignment ran during an injected fault, notes that in the run's history.
     pub async fn watch(&self, broker: NodeId, partition: &Placement, within: Duration) -> bool {
         let name = format!("{}/{}", partition.topic, partition.partition);
         let (began, mut was_listed) = (self.recorder.now(), false);
@@ -170,8 +172,8 @@ impl ScenarioRun {
         futures::future::try_join_all(starts).await.map(drop)
     }
 
-    /// Waits until `broker` lists no reassignment and reports the replicas of `targets`, all in sync. Fails
-    /// if that takes longer than [`Self::limit`].
+    /// Waits until `broker` reports that all reassignments have finished, and that each partition in `targets` has its
+    /// target replicas, all in sync. Fails after the timeout [`Self::limit`].
     pub async fn moves_end(
         &self,
         broker: NodeId,

@@ -62,8 +62,8 @@ impl PartialEq for Scenario {
 impl Eq for Scenario {}
 
 impl Scenario {
-    /// A scenario in the extended set that injects no faults. It requires a producer, a consumer and a consumer group
-    /// on its first topic.
+    /// Creates a scenario with defaults: it injects no faults, and `scenario all` runs it only with `--extended`. Its
+    /// runs must include a producer, a consumer and a consumer group on the first topic.
     pub const fn new(name: &'static str, summary: &'static str, phases: Phases) -> Self {
         Self {
             name,
@@ -90,7 +90,8 @@ impl Scenario {
         !self.faults.is_empty()
     }
 
-    /// Why the scenario cannot run with this plan; `None` if it can.
+    /// Returns the reason why the scenario cannot run on the cluster that `plan` describes, such as too few nodes.
+    /// Returns `None` if it can run.
     pub fn obstacle(&self, plan: &RunPlan) -> Option<&'static str> {
         if self.injects_faults() && matches!(plan.target, Target::Foreign(_, None)) {
             return Some(
@@ -118,15 +119,16 @@ impl Scenario {
         unmet.or_else(|| self.faults.iter().find_map(unavailable))
     }
 
-    /// Fails with [`ScenarioError::Unsupported`] if the plan has an [obstacle](Self::obstacle).
+    /// Checks that this scenario can run with the cluster and options in `plan`. If not, returns
+    /// [`ScenarioError::Unsupported`] with the reason, such as too few nodes.
     pub fn check(&self, plan: &RunPlan) -> Result<(), ScenarioError> {
         let unsupported =
             |why| ScenarioError::Unsupported(format!("{} cannot run: {why}", self.name));
         self.obstacle(plan).map(unsupported).map_or(Ok(()), Err)
     }
 
-    /// The least activity (clients, faults, expectations) that a run must record to pass: the scenario's own
-    /// minimum plus that of every run.
+    /// Returns the clients, faults and checks that a run of this scenario must at least record in order to pass.
+    /// Combines this scenario's requirements with those that all scenarios share.
     pub fn minimum_evidence(&self, nodes: usize, plan: &RunPlan) -> MinimumEvidence {
         let own = (self.evidence)(plan, nodes);
         let producer = match plan.acks {
@@ -142,8 +144,8 @@ impl Scenario {
         }
     }
 
-    /// The longest times that producers and consumers may go without progress. `extra_gap` is added for a
-    /// cluster that is far away.
+    /// Returns how long producers and consumers may go without progress in this scenario. `extra_gap` is added to both
+    /// limits to allow for the latency of a remote cluster.
     pub fn limits(&self, engine: &Engine, extra_gap: Duration) -> GapLimits {
         GapLimits {
             producers: Micros::of(engine.outage(self.producer_gap) + extra_gap),

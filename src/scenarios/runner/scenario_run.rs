@@ -96,7 +96,8 @@ impl ScenarioRun {
         self.plan.engine.progress_within() + 2 * self.plan.extra_gap()
     }
 
-    /// The timeout of a request that is not part of the load.
+    /// Returns the timeout for the scenario's own requests, as opposed to those of the producers and consumers that
+    /// generate load.
     pub fn timeout(&self) -> Duration {
         self.context.recorder.timeout(ANSWER_TIMEOUT)
     }
@@ -136,7 +137,8 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Picks the largest possible minority of the nodes. Prefers `leaders[1..]`, then `leaders[0]`, then the rest.
+    /// Picks as many nodes as possible without forming a majority. The nodes in `leaders` are picked before all others.
+    /// Among those, the first one listed is picked last.
     pub fn minority_of(&self, leaders: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|node| (!leaders.contains(node), leaders.first() == Some(node)));
@@ -144,7 +146,7 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Raises the size of values in later load to at least `size` bytes.
+    /// Makes producers that are started after this call send record values of at least `size` bytes.
     pub fn enlarge_records(&mut self, size: usize) {
         self.plan.size = self.plan.size.max(size);
     }
@@ -199,22 +201,22 @@ impl ScenarioRun {
         futures::future::try_join_all(views).await
     }
 
-    /// Records the start of a phase. `quorum` says whether a quorum of every partition can
-    /// communicate.
+    /// Records that the scenario enters `phase`. `quorum` is true if, during this phase, a majority of every
+    /// partition's voters can reach each other.
     pub fn phase(&self, phase: Phase, quorum: bool) {
         let at = self.now();
         self.record(Event::Phase(PhaseMark { at, phase, quorum }));
     }
 
-    /// Begins the phase before the first fault, and waits until records are acked and consumed. A timeout is recorded
-    /// as a failed expectation, not returned.
+    /// Starts the scenario's phase before the first fault, and waits until records are acked and consumed. On a
+    /// timeout, records a failed check for the report and returns `Ok`, so that the scenario continues.
     pub async fn before(&self) -> Result<(), ScenarioError> {
         self.phase(Phase::Before, true);
         self.expect_in_time(self.acks("load before the fault").await)
     }
 
-    /// Records that all faults are healed, starts new clients and a rebalance, waits for acks, and runs the
-    /// final checks. Fails if the cluster does not complete one of these steps in time.
+    /// Ends a scenario after its faults are healed: records the healing, starts new clients and a rebalance, waits
+    /// until new records are acked, and runs the final checks. Fails if a step times out.
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
         self.all_healed();
         self.phase(Phase::After, true);
@@ -230,8 +232,10 @@ impl ScenarioRun {
         self.record(Event::Healed(Healed { at }));
     }
 
-    /// Shows `step` as progress, and waits until at least [`RunPlan::messages`] new records are acked. Each of the n
-    /// partitions under load must ack 1/(2n) of that number. Then waits for the consumers. Fails if the acks time out.
+    /// Waits until at least [`RunPlan::messages`] new records are acked, and then waits for the consumers. Each
+    /// partition under load must get at least half of an equal share of those acks.
+    ///
+    /// `step` is the progress text for the user. Fails if the acks time out.
     pub async fn acks(&self, step: &str) -> Result<(), ScenarioError> {
         self.step(step);
         let wanted = self.plan.messages.max(LEAST_ACKS + LEAST_ACKS / 10);
@@ -302,8 +306,11 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until every partition of a topic has a leader that is not in `old`. On an external cluster any such leader
-    /// since the last fault counts, because the old one may already lead again. Fails after [`Self::limit`].
+    /// Waits until every partition of `topic` has a leader that is not in `old`. Fails after the timeout
+    /// [`Self::limit`].
+    ///
+    /// On an external cluster, an old leader may already have taken over again. There it is enough that a new leader
+    /// was seen since the last fault.
     pub async fn replaced(&self, topic: &LoadTopic, old: &[NodeId]) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
         until_now("new leaders are elected", self.limit(), || {
@@ -397,7 +404,8 @@ impl ScenarioRun {
         replica.log_end(start).await
     }
 
-    /// Records an event at which the measurement of a metric ends, such as [`REJOINED`].
+    /// Records in the run's history that the event `what`, such as [`REJOINED`], happened now. Timing metrics use these
+    /// events as their end points.
     pub fn milestone(&self, what: &str, node: Option<NodeId>) {
         self.record(Event::Milestone(Milestone {
             at: self.now(),
@@ -406,7 +414,8 @@ impl ScenarioRun {
         }));
     }
 
-    /// Waits until `length` has passed since `since`. Fails only if `since` is more than [`Self::limit`] in the future.
+    /// Waits until the scenario's clock reaches `since + length`. Fails if the wait takes longer than `length` plus
+    /// [`Self::limit`].
     pub async fn until_after(&self, since: Micros, length: Duration) -> Result<(), ScenarioError> {
         until_now("time passes", length + self.limit(), || {
             match self.now().since(since) {

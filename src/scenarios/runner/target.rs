@@ -38,7 +38,8 @@ pub enum Target {
 }
 
 impl Target {
-    /// Whether a supervisor owns the processes and the links.
+    /// Returns whether the cluster under test runs under this tool's supervisor, which controls the node processes and
+    /// the network links between them.
     pub fn is_supervised(&self) -> bool {
         !matches!(self, Self::Foreign(..))
     }
@@ -71,8 +72,8 @@ pub struct TargetCluster {
     events: JoinSet<()>,
 }
 
-/// The nodes for the history's header, which is written before the cluster is opened. Fails if a named
-/// cluster does not exist, or no bootstrap broker responds.
+/// Returns the node ids of the cluster that `plan` targets, without starting it. They are needed early, for the header
+/// of the history file. Fails if a named cluster does not exist, or no bootstrap broker responds.
 pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
     match &plan.target {
         Target::Fresh(nodes) => Ok((1..=u64::from(*nodes)).map(NodeId).collect()),

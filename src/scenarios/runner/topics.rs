@@ -31,8 +31,8 @@ impl ScenarioRun {
         self.record_topic(name, partitions, Replicas::Stay).await
     }
 
-    /// Like [`Self::topic`], creates a topic and waits until it is in sync, but its replicas may be
-    /// reassigned later. Fails if the creation fails or the wait times out.
+    /// Creates a topic whose replicas the scenario may reassign later, and waits until all replicas are in sync. Fails
+    /// if the creation fails or the wait times out.
     pub async fn movable_topic(
         &mut self,
         suffix: &str,
@@ -74,11 +74,11 @@ impl ScenarioRun {
         Ok(topic)
     }
 
-    /// Creates a topic with a replica on every node, and returns its name. The topic is not
-    /// recorded in the history.
+    /// Creates a topic whose name ends in `suffix`, and returns the full name. The topic is not added to the event
+    /// history that is checked after the run.
     ///
-    /// With a replica on every node, the loss of a minority of the nodes leaves every partition a majority of
-    /// its replicas. Fails if the controller is unreachable or rejects the topic.
+    /// Every node gets a replica, so each partition survives the loss of any minority of the nodes. Fails if the
+    /// controller is unreachable or rejects the topic.
     pub async fn create(
         &self,
         suffix: &str,

@@ -10,7 +10,8 @@ use crate::scenarios::history::{ValueHeader, ValueId, encode_value};
 /// Name of the header that contains the record's timestamp in ms.
 const SENT_MS: &[u8] = b"sent-ms";
 
-/// A batch of records with consecutive values, from `first` on. Each value has `size` bytes.
+/// Builds a batch of `records` test records whose value ids count up from the id in `first`. Each value has `size`
+/// bytes.
 pub fn batch(first: ValueHeader, records: u32, size: usize) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
     for number in 0..u64::from(records) {
@@ -25,12 +26,13 @@ pub fn batch(first: ValueHeader, records: u32, size: usize) -> BatchBuilder {
     builder
 }
 
-/// The record's key, such as `v3.17`. Search hits contain the key but not the value.
+/// Returns the key for the test record with this value id, such as `v3.17`. The key repeats the id because search hits
+/// contain only the key, not the value.
 pub fn key(value: ValueId) -> String {
     value.to_string()
 }
 
-/// The record header that repeats the record's timestamp, in milliseconds.
+/// Builds a record header that holds a copy of the record's timestamp, in milliseconds as decimal text.
 pub fn header(timestamp: i64) -> Header {
     let text = Bytes::from(timestamp.to_string());
     (Bytes::from_static(SENT_MS), Some(text))
@@ -52,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_key_header_or_timestamp_is_detected() {
+    fn the_integrity_check_detects_changes_to_a_records_key_or_headers_or_timestamp() {
         let value = ValueId(7);
         let sent = Record {
             offset: 3,

@@ -55,10 +55,11 @@ pub fn last_stable_lag(data: &PartitionData) -> i64 {
     data.high_watermark.saturating_sub(data.last_stable_offset)
 }
 
-/// Decodes the records within `bounds` from a fetch response, and skips aborted transactions. A corrupt batch becomes
-/// one unexpected record. Decoding stops at an unreadable batch header.
+/// Decodes the records of a fetch response whose offsets are within `bounds`, and skips aborted transactions. A corrupt
+/// batch is reported as one corrupt record. Decoding stops at an unreadable batch header.
 ///
-/// The lower bound applies only to the first batch, so that the checker sees later batches whose offsets decrease.
+/// The lower bound applies only to the first batch, so that the checker can detect offsets that go backward in later
+/// batches.
 pub fn read(data: PartitionData, mut bounds: Bounds, run: u64, hash: u64) -> FetchedRecords {
     let mut fetched = FetchedRecords {
         records: Records::default(),
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn records_outside_the_requested_range_are_ignored() {
+    fn the_workload_ignores_fetched_records_outside_the_requested_offset_range() {
         let mut bytes = batch(10, 0..5);
         bytes.extend_from_slice(&batch(15, 5..9));
         let fetched = look(&bytes, 12, 17);
@@ -291,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_with_a_flipped_bit_is_recorded_as_unexpected() {
+    fn a_fetched_batch_with_a_flipped_bit_is_recorded_as_corrupt() {
         let mut bytes = batch(0, 0..4);
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
@@ -322,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_skipped_from_an_aborted_transaction_to_the_next_abort_marker() {
+    fn decoding_a_fetch_skips_the_records_of_an_aborted_transaction_up_to_its_abort_marker() {
         let bytes = transactions(TransactionResult::Abort);
         let values = |data| {
             let fetched = read(data, Bounds { from: 0, to: 9 }, RUN, 0);
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_with_an_unreadable_header_is_recorded_as_unexpected() {
+    fn a_fetched_batch_with_an_invalid_header_is_reported_with_its_offset() {
         let mut bytes = batch(0, 0..4);
         let end = bytes.len();
         bytes.extend_from_slice(&batch(4, 4..8));
@@ -367,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_with_a_key_that_consumers_cannot_parse_is_corrupt() {
+    fn a_fetched_transaction_marker_with_a_malformed_key_is_recorded_as_corrupt() {
         let unexpected = |key: &[u8]| {
             let mut marker = BatchBuilder::new()
                 .producer(7, 0, -1)

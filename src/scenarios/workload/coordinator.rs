@@ -77,7 +77,8 @@ impl CoordinatorClient {
         }
     }
 
-    /// Repeats a request, without a time limit, until `code` finds the error code 0 in its answer.
+    /// Sends `request` to the coordinator until the response has no error, without a time limit. `code` extracts the
+    /// error code from a response.
     pub async fn call_until_ok<R: Api + Clone>(
         &mut self,
         request: R,

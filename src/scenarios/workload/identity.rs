@@ -9,9 +9,10 @@ use crate::client::{CallError, ClientError};
 use crate::model::defaults::PROGRESS_TIMEOUT;
 use crate::scenarios::error::{ScenarioError, Unmet, until};
 
-/// A new producer id from the first of these brokers that returns one. Apache Kafka rejects the first request
-/// to each broker, while the broker gets a block of ids. `None` for acks=1, which allows no idempotence.
-/// Fails if no broker returns an id in time.
+/// Requests a new producer id from `brokers` in turn, until one returns it. Returns `None` with acks=1, which allows no
+/// idempotence. Fails on a timeout.
+///
+/// Retries are needed because an Apache Kafka broker rejects its first request while it fetches a block of ids.
 pub async fn identity(
     context: &RunContext,
     brokers: impl IntoIterator<Item = &SocketAddr>,

@@ -419,8 +419,8 @@ pub fn group_of(topic: &LoadTopic) -> String {
     format!("{}-readers", topic.name)
 }
 
-/// The offsets that a topic's group has committed, from the coordinator that `broker` reports. Fails if
-/// FindCoordinator or OffsetFetch fails.
+/// Fetches the committed offsets of the consumer group that reads `topic`. Asks `broker` for the group's coordinator
+/// first. Fails if FindCoordinator or OffsetFetch fails.
 pub async fn committed_offsets(
     recorder: &Recorder,
     broker: SocketAddr,

@@ -89,7 +89,7 @@ impl MetadataObserver {
     }
 }
 
-/// Converts a Metadata response for the history, and adds the current time.
+/// Converts the Metadata response of `node` to an event for the scenario's history, stamped with the current time.
 pub fn seen(recorder: &Recorder, node: NodeId, view: &ClusterView) -> MetadataSeen {
     MetadataSeen {
         at: recorder.now(),
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_with_a_lower_epoch_is_ignored() {
+    fn the_observer_ignores_a_reported_leader_with_a_stale_leader_epoch() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
         assert_eq!(leaders.of(partition), None);
         for (epoch, leader) in [(2, 1), (3, 2), (2, 1), (3, 3)] {
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exited_node_leads_again_only_in_a_higher_epoch() {
+    fn the_observer_accepts_an_exited_node_as_leader_again_only_in_a_higher_epoch() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
         leaders.note(partition, 2, NodeId(1));
         leaders.exited(NodeId(2));

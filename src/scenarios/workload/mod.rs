@@ -171,8 +171,9 @@ impl Workload {
         }
     }
 
-    /// Starts clients that process each partition of `input` in transactions and write to `output`.
-    /// Others read each replica of `output` with `read_committed`.
+    /// Starts a transactional consume-transform-produce workload from `input` to `output`, with one client per input
+    /// partition. Also starts a `read_committed` consumer for each replica of `output`. `size` is the size of an output
+    /// value in bytes.
     pub fn process(
         context: &RunContext,
         input: &LoadTopic,
@@ -214,8 +215,8 @@ impl Workload {
         workload
     }
 
-    /// Prepares all clients of a topic; nothing is sent before [`Workload::begin`]. Fails if no broker
-    /// returns a producer id in time.
+    /// Creates the producers and consumers that put load on `topic`, with records of `size` bytes. They send no records
+    /// before [`Workload::begin`]. Fails if no broker returns a producer id in time.
     pub async fn prepare(
         context: &RunContext,
         topic: &LoadTopic,
@@ -403,13 +404,14 @@ impl Workload {
         self.load.send_replace(LoadState::On(Instant::now()));
     }
 
-    /// Makes the processor delay its next planned abort, so that transaction stays open until
-    /// [`Self::end_transaction`].
+    /// Makes the workload's transactional client keep a transaction open until [`Self::end_transaction`] is called.
+    /// This applies to the next transaction that the client would abort.
     pub fn keep_transaction_open(&self) {
         self.keep_open.send_replace(KeepOpen::Requested);
     }
 
-    /// Adds a member to the group, if this load has one. The others learn of it from their heartbeats.
+    /// Triggers a rebalance by adding a member to the workload's consumer group. Does nothing if the workload has no
+    /// group.
     pub fn rebalance(&mut self, context: &RunContext, topic: &LoadTopic) {
         if !self.members.is_empty() {
             self.add_member(context, topic);
@@ -428,12 +430,13 @@ impl Workload {
         *self.keep_open.borrow() == KeepOpen::Open
     }
 
-    /// Allows the transaction that is kept open to end. Does not wait for it.
+    /// Lets the client abort the transaction that [`Self::keep_transaction_open`] made it keep open. Does not wait for
+    /// the abort.
     pub fn end_transaction(&self) {
         self.keep_open.send_replace(KeepOpen::No);
     }
 
-    /// Stops the load. The producers go on until all pending records are acked or given up.
+    /// Stops generating new records. The producers keep running until each pending record is acked or abandoned.
     pub fn stop_load(&mut self) {
         self.end_transaction();
         self.spans.stop_load();
@@ -452,7 +455,7 @@ impl Workload {
         self.producers.is_empty()
     }
 
-    /// The consumers and groups, with their partitions.
+    /// Returns the workload's consumers and consumer groups, each paired with a partition that it reads.
     pub fn consumers(&self) -> &[(LoadClient, TopicPartition)] {
         self.spans.consumers()
     }
@@ -472,7 +475,7 @@ impl Workload {
     }
 }
 
-/// Starts an observer for each node, which polls the node's metadata.
+/// Starts one background task per node that polls the node's Kafka metadata.
 pub fn observe(context: &RunContext) -> JoinSet<()> {
     let observers = context.brokers.iter().map(|(node, addr)| MetadataObserver {
         context: context.clone(),

@@ -35,9 +35,11 @@ impl NewGroup {
         }
     }
 
-    /// Asks `broker` for the coordinator, joins, commits and leaves. Returns the time at which the member
-    /// could have begun to read. A wrong response is recorded as a failed expectation. Fails if a request
-    /// before the leave fails, and can then be repeated.
+    /// Tests the consumer group: finds its coordinator through `broker`, joins, commits and leaves. Returns the time at
+    /// which the member was ready to consume.
+    ///
+    /// Fails if a request other than LeaveGroup fails; the caller may then retry. A response with wrong content is
+    /// recorded as a failed check of the scenario.
     pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.
@@ -118,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invented_lost_and_missing_committed_offsets_are_detected() {
+    fn the_check_reports_a_fetched_group_offset_that_differs_from_the_committed_one() {
         let found = BTreeMap::from([(0, None), (1, Some(500))]);
         assert_eq!(wrong_offset(&found, 1, None), None);
         assert_eq!(

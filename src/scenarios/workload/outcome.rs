@@ -57,7 +57,8 @@ pub fn produced(answer: &ProduceResponse, topic: &str, partition: u32) -> Option
     Some((partition.error_code, partition.base_offset))
 }
 
-/// The result of an attempt for the history, and the producer's next step.
+/// Classifies the result of a produce request for one partition. Returns the outcome to record in the run's history,
+/// and what the producer should do next.
 pub fn classify(
     answer: &Result<ProduceResponse, ClientError>,
     topic: &str,
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_for_another_topic_or_partition_does_not_count() {
+    fn the_producer_ignores_an_ack_for_a_topic_or_partition_that_it_did_not_request() {
         let partition = PartitionProduceResponse::default();
         let topic = TopicProduceResponse::default().with_partition_responses(vec![partition]);
         let answer = ProduceResponse::default().with_responses(vec![topic]);
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_may_have_been_appended_has_an_unknown_outcome() {
+    fn a_produce_error_that_does_not_rule_out_an_append_is_classified_as_an_unknown_outcome() {
         for code in [-1, 5, 6, 7, 20] {
             assert!(
                 matches!(answered(code, -1), (ProduceOutcome::Unknown { .. }, _)),

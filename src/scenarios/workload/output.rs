@@ -51,8 +51,8 @@ impl Output {
         }
     }
 
-    /// Allocates value ids for this partition's share of a transaction of `all` records. `None` if the share
-    /// is empty, which can happen with fewer records than partitions.
+    /// Allocates ids for the records that a transaction writes to this partition. The transaction spreads `all` records
+    /// evenly over the partitions. Returns `None` if this partition gets no record.
     pub fn take_share(&mut self, all: u32) -> Option<ValueRange> {
         let records = (all + self.partition.1) / self.config.output.partitions;
         let first = ValueId::of(self.lane, self.sent);

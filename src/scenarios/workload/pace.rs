@@ -14,7 +14,7 @@ const PER_SECOND: f64 = if cfg!(debug_assertions) {
 /// replicas.
 const MAX_BYTES: f64 = 2_097_152.0;
 
-/// The full load on a partition, in records per second, for values of `size` bytes.
+/// Returns the workload's maximum produce rate for one partition, in records per second, for values of `size` bytes.
 pub fn per_second(size: usize) -> f64 {
     PER_SECOND.min(MAX_BYTES / size as f64)
 }
@@ -40,7 +40,8 @@ pub struct LoadRate {
 }
 
 impl LoadRate {
-    /// The number of records that are due by `now` since the load began; 0 while the load is off.
+    /// Returns how many records a producer should have sent by `now` at this rate. Returns 0 if the workload is not
+    /// running.
     pub fn due(self, load: LoadState, now: Instant) -> u64 {
         let LoadState::On(since) = load else {
             return 0;
@@ -50,7 +51,8 @@ impl LoadRate {
         ((elapsed * self.per_second) as u64 + 1).min(self.most)
     }
 
-    /// When the `number`-th record is due, counted from 0. `None` before the load has begun.
+    /// Returns the time at which record `number`, counted from 0, should be sent. `None` if the workload has not
+    /// started.
     pub fn moment(self, load: LoadState, number: u64) -> Option<Instant> {
         let (LoadState::On(since) | LoadState::Stopped(since)) = load else {
             return None;
@@ -79,7 +81,7 @@ mod tests {
     };
 
     #[test]
-    fn records_become_due_on_a_fixed_schedule() {
+    fn the_workload_schedules_records_at_a_constant_rate() {
         let since = Instant::now();
         let at = |ms| since + Duration::from_millis(ms);
         assert_eq!(PACE.due(LoadState::Off, at(5)), 0);
@@ -92,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_is_over_when_it_is_stopped_or_complete() {
+    fn a_workload_ends_when_it_is_stopped_or_has_sent_all_its_records() {
         let since = Instant::now();
         assert!(PACE.is_over(LoadState::Stopped(since), 75));
         assert!(!PACE.is_over(LoadState::On(since), 999));

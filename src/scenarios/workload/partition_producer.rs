@@ -134,7 +134,8 @@ impl PartitionProducer {
         }
     }
 
-    /// Runs until no more records can become due and every batch is acked or given up.
+    /// Produces records to the partition on schedule. Returns when the schedule has ended and every batch is acked or
+    /// abandoned.
     pub async fn run(mut self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);

@@ -68,7 +68,8 @@ impl Processor {
         }
     }
 
-    /// Runs until the load has stopped and every acked record is processed.
+    /// Runs the transactional consume-transform-produce loop. Returns when the workload has been stopped and every
+    /// acked input record is processed.
     pub async fn run(mut self) {
         let mut session = self.begin_session().await;
         let mut zombie: Option<(Session, OpenTransaction)> = None;

@@ -33,7 +33,8 @@ macro_rules! partitions {
 
 type Partition<'a> = (&'a str, i32);
 
-/// Validates all later responses from these brokers, and records the first invalid one as a failed expectation.
+/// Checks all later responses from these brokers against the Kafka protocol. The first invalid response is recorded as
+/// a failure of the scenario.
 pub fn check_responses(recorder: &Recorder, brokers: &Brokers) {
     let check = Arc::new(ProtocolCheck {
         recorder: recorder.clone(),
@@ -253,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_response_may_lack_a_partition_but_not_add_one() {
+    fn the_protocol_check_rejects_a_fetch_response_with_an_unrequested_partition() {
         let fetched = |topic, indexes: &[i32]| {
             let options = FetchOptions {
                 bytes: 1,
@@ -290,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_and_offset_responses_must_list_each_partition_unless_the_request_fails() {
+    fn the_protocol_check_rejects_a_response_that_omits_a_requested_partition() {
         let produce = produce_request("t", [(0, bytes::Bytes::new())], Acks::All, SOON);
         assert_eq!(
             error(produce, ProduceResponse::default()).unwrap(),
@@ -327,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assignment_and_a_subscription_must_be_decodable() {
+    fn a_group_response_with_a_malformed_assignment_or_subscription_is_reported() {
         use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
         use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
         let synced = |bytes| {

@@ -82,19 +82,21 @@ impl Recorder {
         Micros::of(moment.saturating_duration_since(self.0.began))
     }
 
-    /// Returns the timeout `plain` plus allowances for a slow or distant cluster and for this machine's current delays.
-    /// Without them, clients would time out on responses that are merely slow.
+    /// Extends the base timeout `plain` to allow for a slow or remote cluster and for an overloaded local machine.
+    /// Otherwise clients would time out on responses that are merely slow.
     pub fn timeout(&self, plain: Duration) -> Duration {
         let state = self.state();
         plain + state.extra_timeout + state.slowdown
     }
 
-    /// Records in the history that the expectation `what` has failed, for the reason `why`.
+    /// Records a failed check in the run's history. `what` is the condition that the scenario expected, and `why`
+    /// explains how it was violated.
     pub fn record_broken(&self, what: &str, why: String) {
         self.record(Expectation::broken(self.now(), what, why).into());
     }
 
-    /// Records a milestone if the admin operation that ran from `began` until now overlapped a fault.
+    /// Records in the run's history that an admin operation ran during an injected fault. Does nothing if no fault was
+    /// active between `began` and now.
     pub fn record_operation(&self, began: Micros) {
         let at = self.now();
         if self.with_history(|history| history.faults.iter().any(|fault| fault.overlaps(began, at)))
@@ -108,13 +110,13 @@ impl Recorder {
         }
     }
 
-    /// Notes a producer id that a broker has returned. False if one has returned it before.
+    /// Records a producer id that a broker has assigned. Returns false if the same id was assigned before.
     pub fn record_producer_id(&self, id: i64) -> bool {
         self.state().producer_ids.insert(id)
     }
 
-    /// How long a client must pause after a response with this `throttle_time_ms` (KIP-219). `None` if it is not
-    /// throttled. Records a failed expectation if the pause is longer than a consumer may go without progress.
+    /// Returns how long a client must pause after a response with this `throttle_time_ms` (KIP-219), or `None` if it is
+    /// not throttled. Records a test failure if the pause is longer than a consumer may go without progress.
     pub fn throttle(&self, throttle_time_ms: i32) -> Option<Duration> {
         let millis = u64::try_from(throttle_time_ms)
             .ok()
@@ -131,12 +133,14 @@ impl Recorder {
         Some(pause)
     }
 
-    /// Sets the allowance for a slow or distant cluster that [`Self::timeout`] adds to each timeout.
+    /// Sets the extra time that [`Self::timeout`] adds to each client timeout when the cluster is slow or has high
+    /// network latency.
     pub fn set_extra_timeout(&self, extra_timeout: Duration) {
         self.state().extra_timeout = extra_timeout;
     }
 
-    /// Sets the allowance for the machine's current delays that [`Self::timeout`] adds to each timeout.
+    /// Sets the extra time that [`Self::timeout`] adds to each client timeout while the test machine itself is running
+    /// slowly.
     pub fn set_slowdown(&self, slowdown: Duration) {
         self.state().slowdown = slowdown;
     }
@@ -168,7 +172,8 @@ impl Recorder {
         }
     }
 
-    /// Reads the history so far. Returns the default value if the history is closed.
+    /// Calls `read` with the events recorded so far and returns its result. Returns `T::default()` once recording has
+    /// ended.
     pub fn with_history<T: Default>(&self, read: impl FnOnce(&History) -> T) -> T {
         let state = self.state();
         let recording = state.recording.as_ref();
@@ -209,7 +214,7 @@ impl Recorder {
         ClientId(self.0.clients.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The number of a new lane: a sequence of values from one producer to one partition.
+    /// Allocates a unique number for a stream of test values from one producer to one partition (a lane).
     pub fn next_lane(&self) -> u32 {
         self.0.lanes.fetch_add(1, Ordering::Relaxed)
     }
@@ -277,7 +282,7 @@ mod tests {
     use crate::scenarios::history::{ExpectationResult, GapLimits};
 
     #[test]
-    fn the_recorder_reports_an_impossibly_large_offset_as_a_failed_expectation() {
+    fn the_recorder_reports_a_failure_if_a_broker_returns_i64_max_as_an_offset() {
         let history = HistoryBuilder::new().cut();
         let recorder = Recorder::begin(Box::new(std::io::sink()), history.header).unwrap();
         recorder.record(Event::Topic(history.topics[0].clone()));
@@ -287,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_producer_id_and_a_long_throttle_time_are_detected() {
+    fn the_recorder_detects_a_reused_producer_id_and_a_throttle_time_above_the_limit() {
         let mut header = HistoryBuilder::new().cut().header;
         let limit = Micros::of(Duration::from_secs(2));
         header.limits = Some(GapLimits {

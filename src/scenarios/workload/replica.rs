@@ -61,7 +61,8 @@ impl Replica<'_> {
         reading.run(self, patience).await
     }
 
-    /// Reads the offsets below `goal` with `read_committed`. Stops early like [`Self::read`].
+    /// Reads this replica's records from offset 0 up to, but excluding, `goal`, with `read_committed`. Stops early if
+    /// no records arrive within `patience`, or if retention has deleted the next ones.
     pub async fn read_stable(self, goal: i64, patience: Duration) -> StableRead {
         let reading = ReplicaReadState::new(self, 0..goal, READ_COMMITTED);
         let read = reading.run(self, patience).await;
@@ -274,8 +275,8 @@ async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, Unmet> {
     dialed.map_err(Unmet::from)
 }
 
-/// Checks that `leader` accepts writes: sends one record to partition 0 of a topic that is not in the
-/// history. Fails if it is not acked.
+/// Checks that `leader` accepts writes by producing one record to partition 0 of `topic`. Fails if the record is not
+/// acked. The write is not recorded, so `topic` must not be one whose records the checker verifies.
 pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> Result<(), Unmet> {
     let value_header = ValueHeader {
         run: context.run,

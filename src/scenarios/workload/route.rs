@@ -71,8 +71,10 @@ pub struct BrokerRotation {
 }
 
 impl BrokerRotation {
-    /// A rotation that starts at `first`, or at any broker if that is `None` or not in `brokers`. Its
-    /// connections are numbered from `base + 1`.
+    /// Creates the state with which a client tries the brokers in turn. It starts at `first`, or at any broker if
+    /// `first` is `None` or unknown.
+    ///
+    /// `silent` tracks the brokers that recently timed out. Connections are numbered from `base + 1`.
     pub fn new(brokers: Brokers, silent: SilentBrokers, first: Option<NodeId>, base: u32) -> Self {
         let known = first.filter(|node| brokers.contains_key(node));
         let any = brokers.keys().next().copied().unwrap_or_default();
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_rotation_tries_a_new_leader_first_but_only_once() {
+    fn a_client_tries_a_newly_reported_leader_once_and_then_the_other_brokers_in_turn() {
         let mut route = route();
         let mut next = |leader| {
             route.follow(Some(NodeId(leader)));

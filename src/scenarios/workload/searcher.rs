@@ -149,8 +149,8 @@ impl Searcher {
         response.timed_out || response.index.lag > 0
     }
 
-    /// Searches for all records below `goal`, page by page. Repeats a page until it is complete or
-    /// the deadline has passed.
+    /// Reads a partition's records below offset `goal` through the search API, page by page. Retries an incomplete page
+    /// until `deadline`, then returns the hits so far with the reason for stopping.
     pub async fn read(
         &self,
         partition: TopicPartition,
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn hits_become_records_in_order() {
+    fn search_hits_are_converted_to_records_sorted_by_offset() {
         let found = vec![
             hit(0, 5, Some("v1.3")),
             hit(0, 4, Some("v1.2")),
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hit_without_a_value_id_is_recorded_as_unexpected() {
+    fn the_searcher_records_a_hit_as_unexpected_if_it_cannot_identify_the_produced_value() {
         let found = vec![
             hit(0, 1, None),
             hit(0, 2, Some("x")),

@@ -97,7 +97,8 @@ pub struct OpenTransaction {
 }
 
 impl OpenTransaction {
-    /// Whether the transaction has written any records. A small one may have none for the first output partition.
+    /// Returns whether the transaction has written any records so far. Beginning a transaction writes only to the first
+    /// output partition, for which a small transaction may have no records.
     pub fn has_written(&self) -> bool {
         !self.pending.entry.values.is_empty()
     }
@@ -169,8 +170,10 @@ impl Session {
         self.position >= recorder.acked_end(self.config.input)
     }
 
-    /// Begins a transaction for the input records that were read, and writes the first output partition's
-    /// share. Pass the result, which holds any broker error, to [`Self::end_transaction`].
+    /// Begins a transaction that processes the input records read so far. Writes only the records for the first output
+    /// partition.
+    ///
+    /// Pass the result to [`Self::end_transaction`]. Any broker error is stored in that result.
     pub async fn begin_transaction(&mut self) -> OpenTransaction {
         let recorder = &self.config.context.recorder;
         let now = recorder.now();
@@ -214,8 +217,8 @@ impl Session {
         open.note("AddOffsetsToTxn", added.await.code);
     }
 
-    /// Writes to the remaining output partitions, adds the input offset, and commits or aborts the
-    /// transaction. Fails if a broker has rejected one of its requests; the session cannot go on then.
+    /// Finishes a consume-transform-produce transaction: writes the remaining output records, adds the consumed offset,
+    /// and commits or aborts. Fails if a broker rejected any request of the transaction. The session is then unusable.
     pub async fn end_transaction(
         &mut self,
         mut open: OpenTransaction,

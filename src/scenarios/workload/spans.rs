@@ -47,12 +47,13 @@ impl ClientSpans {
         self.producers.push((client, config.partition, lasts));
     }
 
-    /// Tracks the time during which a consumer reads `partition`.
+    /// Registers a consumer of `partition`, so that the time during which it runs is recorded for the checker.
     pub fn add_consumer(&mut self, client: LoadClient, partition: TopicPartition) {
         self.consumers.push((client, partition));
     }
 
-    /// Tracks the reads and the commits of the topic's consumer group, on each partition.
+    /// Registers the consumer group of `topic`, so that the history records when it was expected to read and commit on
+    /// each partition.
     pub fn add_group(&mut self, topic: &LoadTopic) {
         for partition in topic.all() {
             self.add_consumer(LoadClient::GroupReads, partition);
@@ -65,7 +66,7 @@ impl ClientSpans {
         &self.consumers
     }
 
-    /// Marks the current time as the start of every client's span.
+    /// Records that all clients of the workload start running now.
     pub fn begin(&mut self) {
         self.began = Some(self.recorder.now());
     }

@@ -9,7 +9,8 @@ pub async fn join(clients: &mut JoinSet<()>) {
     }
 }
 
-/// Resumes the panic of a client task, if it had one. That is a bug in this program, so it ends the scenario.
+/// Propagates the panic of a finished client task, if it panicked. Such a panic is a bug in this program, so it must
+/// end the scenario.
 pub fn resume_panic(ended: Result<(), JoinError>) {
     if let Err(error) = ended
         && error.is_panic()

@@ -102,8 +102,8 @@ impl Window {
         self.batches.push_back(batch);
     }
 
-    /// Returns the next batch to send and marks it as in flight. `None` if no batch waits, or responses must
-    /// arrive first after a failure.
+    /// Returns the next batch to send and marks it as in flight. Returns `None` if no batch is queued. After a failed
+    /// request, also returns `None` until the outstanding responses have arrived.
     pub fn launch(&mut self) -> Option<Batch> {
         if self.failed || (self.probing && self.flying() > 0) {
             return None;
@@ -114,12 +114,14 @@ impl Window {
         Some(next.clone())
     }
 
-    /// Queues the batch that begins at `first` again, after it could not be sent. Returns the producer's next step.
+    /// Queues a batch for a retry after it could not be sent. `first` identifies the batch by its first record. Returns
+    /// what the producer should do next.
     pub fn withdraw(&mut self, first: u64) -> NextStep {
         self.settle(first, AttemptDecision::Retry)
     }
 
-    /// Applies the result of an attempt to the batch that begins at `first`. Returns the producer's next step.
+    /// Handles the result of a produce attempt: removes the batch or marks it for a retry, as `next` says. `first`
+    /// identifies the batch by the number of its first record. Returns what the producer should do next.
     pub fn settle(&mut self, first: u64, next: AttemptDecision) -> NextStep {
         let Some(place) = self.batches.iter().position(|batch| batch.first == first) else {
             return NextStep::None;
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_failure_the_window_drains_and_retries_the_oldest_batch_alone() {
+    fn after_a_failure_the_producer_awaits_in_flight_batches_then_retries_only_the_oldest() {
         let mut window = window(3);
         assert_eq!(window.settle(1, AttemptDecision::Retry), NextStep::None);
         assert!(window.launch().is_none(), "two are still under way");
@@ -199,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_sequence_errors_on_the_oldest_batch_force_a_new_producer_id() {
+    fn the_producer_takes_a_new_id_after_repeated_sequence_errors_on_its_oldest_batch() {
         let mut window = window(1);
         for _ in 1..MAX_SEQUENCE_ERRORS {
             assert_eq!(
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_continues_after_it_has_given_up_its_only_batch() {
+    fn a_producer_can_send_again_after_it_gives_up_on_its_only_in_flight_batch() {
         let mut window = window(1);
         let next = window.settle(0, AttemptDecision::GiveUp);
         assert_eq!(next, NextStep::Elsewhere);
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn sequence_errors_on_a_later_batch_do_not_reset_the_window() {
+    fn the_producer_keeps_pending_batches_if_sequence_errors_do_not_affect_the_oldest_one() {
         let mut window = window(2);
         window.settle(0, AttemptDecision::Retry);
         for _ in 0..2 * MAX_SEQUENCE_ERRORS {

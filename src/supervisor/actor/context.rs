@@ -58,7 +58,7 @@ impl ControlContext {
         answered.await.map_err(|_| Self::closed())?
     }
 
-    /// The error of a command after the supervisor's event loop has ended.
+    /// Builds the "supervisor is shutting down" error for a command that arrives after the event loop has ended.
     pub fn closed() -> ControlError {
         let message = "the supervisor is shutting down";
         ControlError::new(ControlErrorCode::NotRunning, message)

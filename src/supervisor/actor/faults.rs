@@ -19,8 +19,9 @@ const MAX_FAULTS: usize = 64;
 const RETRY: Duration = Duration::from_millis(50);
 
 impl Supervisor {
-    /// Begins faults, and returns their entries. Leaves out a process fault whose node is already down or
-    /// paused. Fails if a fault is invalid, or its precondition does not hold.
+    /// Injects `faults`, for the duration `lasting` if given, and returns those that were started. Skips a process
+    /// fault, such as a kill, if its node is already down. Also skips pausing a paused node. Fails if a fault is
+    /// invalid or its precondition does not hold.
     pub fn inject(
         &mut self,
         faults: Vec<Fault>,
@@ -147,7 +148,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Ends a fault of a link, a client or a disk. Fails if a quota cannot be removed; the fault then stays.
+    /// Heals the injected network, client or disk fault `id`. Fails if a disk fault's space quota cannot be removed;
+    /// that fault then stays active.
     pub fn end_fault(&mut self, id: FaultId) -> Result<(), ControlError> {
         if let Some(active) = self.faults.iter_mut().find(|active| active.id == id)
             && let Fault::Disk(node, DiskFault::Full) = active.fault
@@ -162,7 +164,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Lets a pause that was just confirmed last long enough for its injector to see it.
+    /// Postpones the end of a timed pause of `node` if that end is imminent. This gives the client that requested the
+    /// pause time to see the node as paused.
     pub fn keep_pause_visible(&mut self, node: NodeId) {
         let pause = Fault::Process(node, ProcessFault::Pause);
         if let Some(active) = self.faults.iter_mut().find(|active| active.fault == pause) {
@@ -174,7 +177,7 @@ impl Supervisor {
         self.remove_faults(|active| matches!(active.fault, Fault::Process(hit, _) if hit == node));
     }
 
-    /// Removes the client faults that have hit as many requests as their count allows.
+    /// Removes each fault on client requests that has already affected its configured number of requests.
     pub fn remove_used_faults(&mut self) {
         let Some(clients) = &self.clients else { return };
         let used = self.faults.iter().filter(|active| {

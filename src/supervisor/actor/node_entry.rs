@@ -66,8 +66,8 @@ impl NodeEntry {
         }
     }
 
-    /// Records a new process. The task of the process receives what is sent to `commands`. `log_from` is the
-    /// byte offset at which its output begins in the node's log.
+    /// Records that a new process was started for this node. `commands` is the channel to the async task that manages
+    /// the process. `log_from` is the byte offset in the node's log file at which the new output begins.
     pub fn on_start(&mut self, pid: u32, commands: mpsc::Sender<ProcessCommand>, log_from: u64) {
         assert!(self.process.is_none(), "one process at a time: {self:?}");
         self.process = Some(RunningProcess {
@@ -122,7 +122,8 @@ impl NodeEntry {
         self.process.as_ref()?.kill_at
     }
 
-    /// Starts a probe, which is aborted when the process exits.
+    /// Spawns `probe`, a task that polls the node's state. The task is aborted when the node's process exits. Does
+    /// nothing if the node has no process.
     pub fn probe(&mut self, probe: impl Future<Output = ()> + Send + 'static) {
         if let Some(process) = &mut self.process {
             process.probes.spawn(probe);

@@ -61,7 +61,7 @@ impl SpawnError {
 }
 
 impl Supervisor {
-    /// Writes all spec files, then spawns every node. Stops the cluster if either fails.
+    /// Writes the configuration file of each node, then spawns all nodes. Stops the cluster if either step fails.
     pub fn start_all(&mut self) {
         let ids: Vec<NodeId> = self.spec.node_ids().collect();
         for id in &ids {
@@ -276,7 +276,8 @@ impl Supervisor {
         }
     }
 
-    /// Spawns a task that notifies the event loop whenever the client faults change, if there are client relays.
+    /// Spawns a task that notifies the event loop whenever the faults injected into client connections change. Does
+    /// nothing if the cluster has no proxies for client connections.
     pub fn watch_faults(&mut self) {
         let Some(mut faults) = self.clients.as_ref().map(ClientRelays::watch) else {
             return;

@@ -47,7 +47,8 @@ impl ClusterStart {
         }
     }
 
-    /// When the start fails: at its timeout, or earlier if a node stays stuck on lost log entries.
+    /// Returns the time at which cluster startup is declared failed. That is the end of the startup timeout, or earlier
+    /// if a node stays blocked because it has lost log entries.
     pub fn deadline(&self) -> Instant {
         let stuck = self.stuck_since.map(|since| since + STUCK_FOR);
         stuck.map_or(self.deadline, |stuck| stuck.min(self.deadline))
@@ -55,7 +56,7 @@ impl ClusterStart {
 }
 
 impl Supervisor {
-    /// Records that a phase is complete, and reports it.
+    /// Records how long the startup phase `name` took, and emits a cluster event for its completion.
     pub fn complete_phase(&mut self, name: StartPhase) {
         let earlier: f64 = self.phases.iter().map(|phase| phase.ms).sum();
         let elapsed = self.began.elapsed().as_secs_f64() * 1e3;
@@ -73,8 +74,8 @@ impl Supervisor {
         start.map_or(1, |start| start.conditions.required_brokers())
     }
 
-    /// Checks the progress of the start and reports changes. Reports READY once all phases are
-    /// complete.
+    /// Checks how far the cluster's startup has come, and reports any change. Reports the cluster as ready once all
+    /// startup phases are complete.
     pub fn update_readiness(&mut self) {
         self.update_leader();
         let Some(start) = &mut self.start else {
@@ -152,7 +153,8 @@ impl Supervisor {
         }
     }
 
-    /// The deadline has passed: reports what each node still waits for, and stops the cluster.
+    /// Stops the cluster because its startup has timed out. The reported error lists what each node was still waiting
+    /// for.
     pub fn fail_by_timeout(&mut self) {
         let Some(start) = self.start.take() else {
             return;
@@ -197,8 +199,8 @@ impl Supervisor {
         ));
     }
 
-    /// A node exited before READY: reports how it exited and its last errors, and stops the
-    /// cluster.
+    /// Aborts the cluster's startup because node `id` has exited. The reported error includes the node's exit status
+    /// and its last logged errors.
     pub fn fail_by_exit(&mut self, id: NodeId, exit: ProcessExit) {
         let node = &self.nodes[id.position()];
         let message = format!("{id} exited while starting: {exit}");
@@ -232,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_that_each_name_themselves_have_no_known_leader() {
+    fn the_supervisor_reports_a_leader_only_if_a_majority_names_it_and_no_node_disagrees() {
         let [one, two] = [1, 2].map(|id| (NodeId(id), 0));
         assert_eq!(agreed(&[one, one], 3), Some(one));
         assert_eq!(agreed(&[one, one, two], 3), None);

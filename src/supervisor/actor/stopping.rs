@@ -11,9 +11,10 @@ use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode, Fault
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
-    /// Begins to stop the cluster for the reason `exit`. Does nothing if it is already stopping. Closes the stdin of
-    /// our own nodes, which then flush and exit without transferring leaderships. Nodes of another engine get a
-    /// signal.
+    /// Begins to stop the cluster, unless it is already stopping. `exit` is the reason.
+    ///
+    /// Built-in nodes have their stdin closed, which makes them flush and exit without transferring leaderships.
+    /// External brokers get a signal.
     pub fn stop_all(&mut self, exit: SupervisorExit) {
         if self.stopping.is_some() {
             return;
@@ -93,8 +94,8 @@ impl Supervisor {
         kills.chain(faults).chain(start).min()
     }
 
-    /// Kills nodes after their grace period, reverts timed faults, and ends a start that takes too
-    /// long.
+    /// Handles the supervisor's expired timers. Kills nodes that did not stop within their grace period, reverts faults
+    /// whose duration is over, and fails a cluster startup that has timed out.
     pub fn on_deadline(&mut self) {
         let now = Instant::now();
         for node in &mut self.nodes {

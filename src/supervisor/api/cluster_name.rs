@@ -20,7 +20,8 @@ pub struct ClusterName(String);
 pub struct BadName(String);
 
 impl ClusterName {
-    /// A name for a cluster that runs for one command of this process.
+    /// Generates a unique name for a temporary cluster, from the CLI subcommand's name, the process id and a random
+    /// suffix.
     pub fn unique(command: &str) -> Self {
         let (pid, random) = (std::process::id(), rand::random::<u16>());
         Self(format!("{command}-{pid}-{random:04x}"))

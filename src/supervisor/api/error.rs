@@ -129,7 +129,8 @@ impl ControlError {
         }
     }
 
-    /// Converts an error. Each of its causes becomes a line in `facts`.
+    /// Creates a control error with `code` and the message of `error`. Each error in its `source()` chain is added as a
+    /// `caused by:` detail line.
     pub fn of(code: ControlErrorCode, error: &dyn std::error::Error) -> Self {
         let causes = std::iter::successors(error.source(), |cause| cause.source());
         let causes = causes.map(|cause| format!("caused by: {cause}"));

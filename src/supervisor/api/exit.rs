@@ -58,7 +58,8 @@ pub struct LastErrors {
 }
 
 impl LastErrors {
-    /// Adds the fatal error, its hint, the path of the log and the log's last error lines.
+    /// Extends `error` with details of a node's failure: the fatal error and hint that the node reported, the path of
+    /// its log, and the last error lines of that log.
     pub fn add_to(&self, mut error: ControlError) -> ControlError {
         if let Some((fatal, hint)) = &self.fatal {
             error = error.fact(format!("node error: {fatal}"));

@@ -77,7 +77,8 @@ impl LaunchRequest {
         }
     }
 
-    /// The ports of a new cluster, without regard to other clusters.
+    /// Returns the port layout for the requested broker implementation and search setting. Does not check whether other
+    /// clusters use those ports.
     pub fn layout(&self) -> PortLayout {
         PortLayout {
             engine: self.engine.clone().unwrap_or_default(),
@@ -85,7 +86,8 @@ impl LaunchRequest {
         }
     }
 
-    /// A cluster that runs for one command: a temporary directory and random ports.
+    /// Builds the launch request for a throwaway cluster that lasts for one command. The cluster uses a temporary
+    /// directory and random ports.
     pub fn ephemeral(cluster: ClusterName) -> Self {
         Self {
             home: DataLocation::Ephemeral,

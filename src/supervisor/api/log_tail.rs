@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_the_current_process_are_shown_with_control_characters_escaped() {
+    fn error_lines_read_from_a_node_log_have_their_control_characters_escaped() {
         let place = tempfile::tempdir().unwrap();
         let path = place.path().join("node.log");
         let old = "ERROR of another life\n";

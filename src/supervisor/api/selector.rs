@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn each_selector_resolves_to_its_nodes() {
+    fn selectors_such_as_leader_or_majority_resolve_to_the_matching_node_ids() {
         assert_eq!(resolve("node-2", 3, None), Ok(vec![2]));
         assert_eq!(resolve("3,1,3", 3, None), Ok(vec![1, 3]));
         assert_eq!(resolve("leader", 3, Some(2)), Ok(vec![2]));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unresolvable_selector_reports_the_reason() {
+    fn a_node_selector_that_matches_no_node_returns_an_error_that_says_why() {
         let missing = resolve("4", 3, None).unwrap_err();
         assert_eq!(
             missing.to_string(),
@@ -282,7 +282,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn parsing_never_panics_and_selectors_round_trip(text in ".{0,24}") {
+        fn a_node_selector_round_trips_through_text_and_parsing_never_panics(text in ".{0,24}") {
             if let Ok(selector) = text.parse::<Selector>() {
                 prop_assert_eq!(selector.to_string().parse(), Ok(selector));
             }

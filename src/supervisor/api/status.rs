@@ -203,7 +203,8 @@ impl ClusterStatus {
         }
     }
 
-    /// Where to ask for a node's status: the HTTP metrics port for our own engine, otherwise the Kafka port.
+    /// Returns the port at which to poll a node's status: the HTTP metrics port of a built-in node, or the Kafka port
+    /// of an external broker.
     pub fn status_port(&self, node: &NodeView) -> StatusPort {
         let own = node.ports.metrics.filter(|_| self.engine.is_none());
         own.map_or(StatusPort::Kafka(node.ports.kafka), StatusPort::Http)
@@ -213,7 +214,7 @@ impl ClusterStatus {
         self.nodes.iter().filter(|node| node.is_ready()).count()
     }
 
-    /// An error if a node is down or paused.
+    /// Checks that all nodes are running. Fails if one is down or paused.
     pub fn require_all_running(&self) -> Result<(), ControlError> {
         let is_off = |node: &&NodeView| matches!(node.state, NodeState::Exited | NodeState::Paused);
         let Some(node) = self.nodes.iter().find(is_off) else {
@@ -243,7 +244,7 @@ impl NodeView {
         self.state == NodeState::Ready && self.waiting_for.is_none()
     }
 
-    /// The error for a node that has exited after it was started again.
+    /// Builds the error to report when this node was restarted but its new process has exited.
     pub fn start_error(&self, cluster: &str) -> ControlError {
         if !self.died {
             let message = format!("another command stopped {} before it was ready", self.name);

@@ -155,7 +155,8 @@ pub struct Activity {
     pub fencing_ids: BTreeMap<String, u64>,
 }
 
-/// A hash of key and value. A client may change timestamp and headers when it sends a record again.
+/// Hashes a record's key and value. Leaves out the timestamp and the headers, because a client may change them when it
+/// resends the record.
 pub fn digest(record: &Record) -> u64 {
     let mut hasher = DefaultHasher::new();
     (&record.key, &record.value).hash(&mut hasher);
@@ -170,7 +171,8 @@ impl Traffic {
         joined.map(String::as_str).chain(committed).collect()
     }
 
-    /// The time of the recording at which a record with this timestamp was created.
+    /// Converts a Kafka record timestamp to the time since the traffic recording started. An earlier timestamp becomes
+    /// zero.
     pub fn time_of(&self, timestamp_ms: i64) -> Duration {
         Duration::from_millis(timestamp_ms.saturating_sub(self.started_ms).max(0) as u64)
     }
@@ -185,7 +187,7 @@ impl SentBatch {
         }
     }
 
-    /// The digests of the records; empty if the batch was acked.
+    /// Returns the hashes of the batch's records if the broker did not ack the batch, and an empty slice if it did.
     pub fn unacked(&self) -> &[u64] {
         match &self.result {
             BatchResult::Acked { .. } => &[],

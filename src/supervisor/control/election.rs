@@ -33,7 +33,8 @@ pub enum ElectionGroup {
 }
 
 impl ElectionGroup {
-    /// The group that a selector refers to.
+    /// Returns the Raft group that a node selector refers to. That is the partition's group if it selects a partition
+    /// leader, and the metadata group otherwise.
     pub fn of(selector: &Selector) -> Self {
         match selector {
             Selector::PartitionLeader { topic, partition } => Self::Partition {
@@ -105,8 +106,8 @@ pub struct ElectionResult {
 }
 
 impl ElectionMeasurement {
-    /// Prepares to time the election after an action. One is expected only if the action ends or pauses the
-    /// leader but leaves a majority running.
+    /// Prepares to time the leader election that may follow an action, such as a kill, on the `affected` nodes. An
+    /// election is expected only if the action ends or pauses the leader's process and leaves a majority running.
     pub fn expected(
         group: ElectionGroup,
         old_leader: Option<NodeId>,
@@ -132,8 +133,11 @@ impl ElectionMeasurement {
         }
     }
 
-    /// Waits up to `limit` for a new leader if an election is expected. Otherwise
-    /// returns the current leader.
+    /// Waits for a new leader after an action such as a kill, and returns it with the time since `began`. Gives up
+    /// `limit` after `began` at the latest.
+    ///
+    /// If no election is expected, returns at once. The result then names the old leader, unless the action affected
+    /// that node.
     pub async fn watch(
         self,
         mut status: watch::Receiver<Arc<ClusterStatus>>,

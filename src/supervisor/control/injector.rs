@@ -36,8 +36,8 @@ const SILENT_FOR: Duration = Duration::from_millis(200);
 const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
-/// Injects faults at the same moment, and returns when they are proven. Fails if one is invalid, lacks its
-/// precondition, or has no effect.
+/// Injects all `faults` at once, and waits until each is confirmed to have taken effect. `lasting` limits how long they
+/// stay active. Fails if a fault is invalid, is not possible in the cluster's current state, or has no effect.
 pub async fn inject(
     context: &ControlContext,
     faults: Vec<Fault>,
@@ -62,8 +62,10 @@ pub async fn inject(
     join_all(proofs).await.into_iter().collect()
 }
 
-/// Ends faults, and returns them when their nodes are ready, or have a process if a link fault stays. Fails if
-/// no active fault has the id, a quota cannot be removed, or a node does not start.
+/// Ends the faults that `scope` selects, and returns them. Waits until the affected nodes are ready. If a network fault
+/// remains active, waits only until their processes run.
+///
+/// Fails if `scope` names an unknown fault, a disk quota cannot be removed, or a node does not start.
 pub async fn heal(
     context: &mut ControlContext,
     scope: HealScope,

@@ -36,8 +36,8 @@ pub async fn wait_started(
     exited.map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
 }
 
-/// Waits until a condition holds for all of these nodes. `what` ends the error message, such as "waited 3s
-/// for node-1 to pause". Fails after `within`, or if the event loop has ended.
+/// Waits until `holds` is true for all of `nodes`. Fails after the timeout `within`, or if the supervisor's event loop
+/// has ended. `what` describes the condition at the end of the timeout message, as in "waited 3s for node-1 to pause".
 pub async fn wait(
     context: &mut ControlContext,
     nodes: &[NodeId],

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_control_request_during_startup_waits_until_the_nodes_are_listed() {
+    async fn the_control_server_delays_a_request_until_the_cluster_status_lists_the_nodes() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = UserDirs {
             data_home: root.path().to_owned(),

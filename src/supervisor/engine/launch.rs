@@ -21,13 +21,15 @@ pub struct NodeTemplates<'a> {
 }
 
 impl NodeTemplates<'_> {
-    /// The name and the text of each file that the engine needs for this node, with placeholders filled in.
+    /// Returns the name and content of each file that an external broker needs to run as this node, with the
+    /// placeholders filled in.
     pub fn files(&self) -> impl Iterator<Item = (&str, String)> {
         let files = self.engine.file.files.iter();
         files.map(|(name, text)| (name.get_ref().as_str(), self.fill(text, self.node)))
     }
 
-    /// The command line and environment that start this node, with the format step if that is still needed.
+    /// Builds the command line and environment that start this node. Includes the command that formats the node's
+    /// storage, unless the storage is already formatted.
     pub fn command(&self) -> EngineCommand {
         let (file, directory) = (&self.engine.file, self.dir.node(self.node));
         let expand = |template| self.fill(template, self.node);

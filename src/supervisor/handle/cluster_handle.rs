@@ -117,8 +117,9 @@ impl ClusterHandle {
         Ok(handle)
     }
 
-    /// Restricts the handle to the supervisor that runs now, and fails if there is none. After a restart of
-    /// the cluster, or if another one takes its name, calls fail as for a cluster that is not running.
+    /// Binds the handle to the supervisor process that currently runs the cluster. Fails if there is none.
+    ///
+    /// If the cluster restarts or another cluster takes its name, later calls fail with "not running".
     pub async fn pinned(self) -> Result<Self, ControlError> {
         let supervisor = peer_pid(self.dial().await?.requests.as_ref());
         Ok(Self { supervisor, ..self })
@@ -139,8 +140,8 @@ impl ClusterHandle {
         self.request(&Request::Status, ANSWER_TIMEOUT).await
     }
 
-    /// The status without partition counts and lag. A paused node does not delay it. Fails if the supervisor
-    /// does not respond.
+    /// Returns the cluster status without partition counts and lag. The nodes are not queried, so a paused node cannot
+    /// delay the call. Fails if the supervisor does not respond.
     pub async fn nodes(&self) -> Result<ClusterStatus, ControlError> {
         self.request(&Request::Nodes, ANSWER_TIMEOUT).await
     }
@@ -188,19 +189,20 @@ impl ClusterHandle {
         injected.ok_or_else(|| ControlError::new(ControlErrorCode::NotReady, message))
     }
 
-    /// Ends faults, and returns them when their nodes are ready. Fails if no active fault has the id, or a
-    /// node does not start.
+    /// Ends the faults that `scope` selects, waits until the affected nodes are ready, and returns the ended faults.
+    /// Fails if `scope` names a fault that is not active, or a node does not start.
     pub async fn heal(&self, scope: HealScope) -> Result<Vec<ActiveFault>, ControlError> {
         self.request(&Request::Heal(scope), ACTION_TIMEOUT).await
     }
 
-    /// A summary of the client traffic so far. Fails if the cluster is unreachable or has no client relays.
+    /// Asks the supervisor for a summary of the Kafka client traffic so far. Fails if the cluster is unreachable, or
+    /// runs without the proxies that record this traffic.
     pub async fn activity(&self) -> Result<Activity, ControlError> {
         self.request(&Request::Activity, ANSWER_TIMEOUT).await
     }
 
-    /// Everything that the relays have recorded of the clients. Fails if the cluster has no client relays, or
-    /// the recording is unreadable.
+    /// Returns the client traffic recorded by the relays, which are proxies between Kafka clients and nodes. Fails if
+    /// the cluster has no such relays, or the recording is unreadable.
     pub async fn traffic(&self) -> Result<Traffic, ControlError> {
         let path: PathBuf = self.request(&Request::Traffic, READY_TIMEOUT).await?;
         let read = async {
@@ -257,7 +259,8 @@ impl ClusterHandle {
         }
     }
 
-    /// An error if a network fault keeps one node from reaching another. A slow link is no error.
+    /// Checks that all nodes can reach each other. Fails if an injected network fault separates two nodes. A link that
+    /// is only slow passes.
     pub async fn require_links(&self, status: &ClusterStatus) -> Result<(), ControlError> {
         let nodes = status
             .nodes
@@ -469,7 +472,8 @@ pub struct FaultGuard {
 }
 
 impl FaultGuard {
-    /// Gives up the guard without reverting the active faults. Fails if the supervisor does not respond.
+    /// Consumes the guard and leaves the injected faults active; dropping it would revert them. Fails if the supervisor
+    /// does not respond.
     pub async fn release(mut self) -> Result<(), ControlError> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let connection = &mut self.connection;

@@ -174,7 +174,8 @@ fn killed(status: ExitStatus) -> Option<ProcessExit> {
     matches!(exit, ProcessExit::Signal(signal) if is_sent(signal)).then_some(exit)
 }
 
-/// Reads the launcher's request from stdin. Fails if the first line is not a valid request.
+/// Reads the request to start a cluster, which the parent process writes to stdin as one line of JSON. Fails if the
+/// line is not a valid request.
 pub fn read_request() -> io::Result<LaunchRequest> {
     let mut line = String::new();
     std::io::stdin().read_line(&mut line)?;
@@ -199,7 +200,8 @@ pub async fn write_events(mut events: broadcast::Receiver<ClusterEvent>) {
     }
 }
 
-/// Completes when the launcher has exited without detaching: stdin ends before the line `detach`.
+/// Waits until the process that launched this supervisor has exited without detaching from it. That is the case if
+/// stdin closes before the line `detach` arrives.
 pub async fn launcher_gone() {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {

@@ -9,8 +9,8 @@ use crate::client::profiles::{BrokerProfile, IdentityCheck};
 use crate::model::{Capability, ClusterSpec, NodeId};
 use crate::supervisor::probe::loopback;
 
-/// Registers the highest Kafka API versions that this process may use with each broker. If `supervisor` is given, new
-/// connections also check that the port still belongs to this cluster.
+/// Configures this process's Kafka clients with the highest API versions that they may use with each broker. If
+/// `supervisor` is given, each new connection also verifies that the broker's port still belongs to this cluster.
 pub fn register_profiles(spec: &ClusterSpec, supervisor: Option<&ClusterHandle>) {
     for node in spec.node_ids() {
         let profile = BrokerProfile {

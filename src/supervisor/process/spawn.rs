@@ -64,7 +64,8 @@ impl Spawner {
         std::env::current_exe().map(Self::of)
     }
 
-    /// A spawner that runs another program, which must follow the contract of `chronik-dev node`.
+    /// Creates a spawner that launches `program` instead of the current executable. The program must take the same
+    /// arguments and behave the same way as `chronik-dev node`.
     pub fn of(program: PathBuf) -> Self {
         Self { program }
     }
@@ -97,8 +98,8 @@ impl Spawner {
         })
     }
 
-    /// Spawns a node of another engine: `PROGRAM exec-engine FILE`, see [`exec_engine`]. Fails if the program
-    /// cannot be executed.
+    /// Spawns a node of an external broker implementation, such as Apache Kafka, through [`exec_engine`]. The file
+    /// `spec` describes the command, and the output goes to `log`. Fails if the program cannot be executed.
     pub fn engine(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let child = Command::new(&self.program)
             .arg("exec-engine")
@@ -140,9 +141,10 @@ impl Spawner {
     }
 }
 
-/// Formats the storage if necessary, then replaces this process by the engine. On Linux the kernel kills the
-/// engine when the supervisor exits, because `exec` keeps `PDEATHSIG`. Returns only if the spec is invalid,
-/// the supervisor has exited, or formatting or `exec` fails.
+/// Replaces this process with the external broker that the file `spec` describes. Formats the broker's storage first if
+/// necessary. Returns only if `spec` is invalid, the supervisor has exited, or formatting or `exec` fails.
+///
+/// On Linux the kernel kills the broker when the supervisor exits, because `exec` keeps `PDEATHSIG`.
 pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
     let spec: EngineCommand = unseal(&std::fs::read_to_string(spec)?).map_err(io::Error::other)?;
     platform::die_with_parent()?;
@@ -185,8 +187,10 @@ impl ExitWatcher {
         Self::spawn(&script, command)
     }
 
-    /// A watcher that kills the process group of `leader` when it is dropped or this process exits. `PDEATHSIG` exists
-    /// on Linux only, and does not reach a process's children. Fails if the shell cannot be spawned.
+    /// Spawns a watcher shell that kills the process group of `leader` once the watcher is dropped or this process
+    /// exits. Fails if the shell cannot be spawned.
+    ///
+    /// `PDEATHSIG` cannot do this job: it exists only on Linux, and does not reach the children of `leader`.
     pub fn killing_group_of(leader: &Child) -> io::Result<Self> {
         let pid = leader
             .id()
@@ -205,12 +209,13 @@ impl ExitWatcher {
             .map_err(|error| io::Error::new(error.kind(), format!("{SHELL}: {error}")))
     }
 
-    /// Runs the script now, and waits for it. Fails only if the wait itself fails, whatever the exit code.
+    /// Runs the watcher's cleanup script now instead of at process exit, and waits for the script to end. Ignores its
+    /// exit code, and fails only if waiting fails.
     pub async fn run(mut self) -> io::Result<()> {
         self.0.wait().await.map(drop)
     }
 
-    /// Ends the shell without running the script.
+    /// Cancels the cleanup script that would otherwise run when this watcher is dropped or this process exits.
     pub async fn cancel(mut self) {
         if let Some(stdin) = &mut self.0.stdin {
             // This fails only if the shell was killed.
@@ -246,8 +251,8 @@ impl NodeProcess {
         self.child.id()
     }
 
-    /// Sends a signal, for another engine to its process group. Does nothing if the node has exited. Fails if
-    /// the kernel refuses the signal.
+    /// Sends a signal to the node's process. For an external broker implementation, signals the whole process group.
+    /// Does nothing if the node has exited. Fails if the kernel refuses the signal.
     pub fn signal(&mut self, signal: Signal) -> io::Result<()> {
         if self.is_own_engine {
             return send(&self.child, signal);

@@ -38,7 +38,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(1);
 /// Pause between two checks whether another program has resumed a paused process.
 const CHECK_PAUSED_EVERY: Duration = Duration::from_millis(100);
 
-/// Applies `commands` to a node's process and sends its reports, pauses and exit to `events`, until it is reaped.
+/// Supervises a node's process until it exits. Executes the `commands` on the process. Sends an event to `events` when
+/// the process reports its status, pauses, resumes or exits.
 pub async fn run(
     process_id: NodeProcessId,
     mut process: NodeProcess,

@@ -35,9 +35,10 @@ impl TerminationSignals {
     }
 }
 
-/// Undoes two things that this process and its children would inherit from its parent. A blocked SIGTERM
-/// prevents a graceful stop, and with an ignored SIGCHLD the kernel discards exit codes. Fails if the mask or
-/// the handler cannot be set.
+/// Unblocks all signals and stops ignoring SIGCHLD, in case this process inherited such settings from its parent. Fails
+/// if the signal mask or the handler cannot be set.
+///
+/// A blocked SIGTERM prevents a graceful stop. An ignored SIGCHLD makes the kernel discard the exit codes of children.
 pub fn reset_inherited_signals() -> std::io::Result<()> {
     SigSet::empty().thread_set_mask()?;
     signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default()).map(drop)

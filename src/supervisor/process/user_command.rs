@@ -48,8 +48,10 @@ pub fn has_terminal() -> bool {
 }
 
 impl UserCommand {
-    /// Spawns a program with its arguments, and with additional environment variables. They must include a
-    /// `CHRONIK_CLUSTER` that no other command has. Fails if the program cannot be executed.
+    /// Spawns the user's command; `words` holds the program and its arguments. Fails if the program cannot be executed.
+    ///
+    /// `environment` holds additional variables. It must set `CHRONIK_CLUSTER` to a value unique to this command,
+    /// because cleanup finds the command's processes by that value.
     pub async fn spawn(
         words: &[OsString],
         environment: &[(&str, String)],
@@ -92,7 +94,8 @@ impl UserCommand {
         })
     }
 
-    /// Signals the command and the processes that it has started. Fails if the shell that does so cannot run.
+    /// Sends `signal` to the user's command and the processes that it has started. Uses a helper shell, and fails if
+    /// that shell cannot run.
     pub async fn signal_all(&self, signal: Signal) -> io::Result<()> {
         match signaling_all(&self.child, signal)? {
             Some(watcher) => watcher.run().await,
@@ -108,14 +111,14 @@ impl UserCommand {
         }
     }
 
-    /// A watcher that kills the processes of all commands for this cluster, also those that have left their parents.
-    /// Fails if its shell cannot start.
+    /// Starts a watchdog shell that cleans up when this process exits. It kills all processes of the user's commands
+    /// for `cluster`, including orphaned ones. Fails if the shell cannot start.
     pub fn reaper(cluster: &str) -> io::Result<ExitWatcher> {
         killing_clients_of(cluster)
     }
 
-    /// Waits until the command has exited, and kills what is left of its own process group. It can be called
-    /// again after a cancellation. Fails only if the wait itself fails, whatever the exit code.
+    /// Waits for the command to exit and returns its status; a nonzero exit code is not an error. If the command has
+    /// its own process group, kills the processes that remain in it. Cancel safe.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         let exit = self.child.wait().await;
         if let Some(leader) = self.own_group.take() {

@@ -44,7 +44,8 @@ pub struct ObservedState {
 }
 
 impl ObservedState {
-    /// Applies the result of a poll of the node `id`.
+    /// Updates the known startup state of node `id` from a poll: which brokers and leader the node reports, and whether
+    /// it is ready.
     pub fn learn_polled(&mut self, id: NodeId, state: PolledState) {
         self.polled = true;
         self.bound = state.brokers.is_some();
@@ -64,7 +65,7 @@ impl ObservedState {
         self.not_ready = state.not_ready;
     }
 
-    /// Applies a report of the node.
+    /// Updates the supervisor's view of a node from a status report that the node sent, such as "ready".
     pub fn learn(&mut self, report: NodeReport) {
         match report {
             // A notice does not change the state. The supervisor forwards it to the user.
@@ -150,12 +151,12 @@ impl StartConditions {
         self.required > 0
     }
 
-    /// How many brokers each awaited node must list in its Metadata response.
+    /// Returns how many brokers a node must list in its Metadata response for the cluster's startup to complete.
     pub fn required_brokers(&self) -> usize {
         self.required.max(1)
     }
 
-    /// How far the start has come, and what each node still waits for.
+    /// Returns the first startup phase that the cluster has not completed, and what each node is still waiting for.
     pub fn progress(&self, observed: &ObservedStates) -> Progress {
         let goal = Self::goal(observed);
         let mut waits = BTreeMap::new();
@@ -319,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_start_requires_every_peer_link() {
+    fn the_first_start_of_a_cluster_waits_until_all_nodes_are_connected_to_each_other() {
         let one = facts(&[2, 3], None, None);
         let three = facts(&[2], None, None);
         let known = [(1, &one), (2, &one), (3, &three)];
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn wait_quorum_needs_a_majority_and_wait_none_needs_no_node() {
+    fn startup_waits_for_all_nodes_a_majority_or_none_depending_on_the_wait_option() {
         let mut up = facts(&[2], Some((1, 1)), Some(4));
         up.serving = true;
         up.brokers = Some(2);

@@ -90,8 +90,8 @@ fn by(user: Option<&ClusterName>) -> String {
 }
 
 impl PortConflict {
-    /// Looks up which of the user's running clusters, if any, holds the taken port. `stored` is the name of the
-    /// cluster being started, or `None` if that cluster is new.
+    /// Builds the error for a port that is in use, and looks up which of the user's running clusters, if any, holds it.
+    /// `stored` is the name of the cluster being restarted, or `None` for a new cluster.
     pub fn new(user_dirs: &UserDirs, stored: Option<ClusterName>, taken: PortTaken) -> Self {
         // The result only adds detail to an error, so clusters that cannot be read are skipped.
         let clusters = list(user_dirs).unwrap_or_default().into_iter();

@@ -38,8 +38,8 @@ pub struct PreparedCluster {
     pub notices: Vec<String>,
 }
 
-/// Claims the cluster's directory. Fails if the request is invalid, the cluster is running, or the directory
-/// is unusable.
+/// Finds or creates the cluster's directory, and locks it for this process. Fails if the request is invalid, the
+/// cluster is already running, or the directory is unusable.
 pub fn take(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<ClaimedDir, StartError> {
     refuse_foreign(request)?;
     refuse_too_many_nodes(request)?;
@@ -105,7 +105,8 @@ pub async fn prepare(
     }
 }
 
-/// Removes a new directory that has no spec yet, and returns the error to report.
+/// Cleans up after a failed start: removes the cluster's directory if no cluster configuration was stored in it yet.
+/// Returns `error` unchanged.
 pub fn remove_if_new(claimed: ClaimedDir, error: StartError) -> StartError {
     // A corrupt spec was renamed, so the directory has no spec, but it has data.
     let is_set_aside = matches!(
@@ -391,8 +392,8 @@ fn has_ports_for(spec: &ClusterSpec, engine: &Engine) -> bool {
         })
 }
 
-/// Rejects a request that contradicts the stored cluster. Does not check whether the cluster's
-/// ports are free, because a running cluster uses them.
+/// Fails if the launch options conflict with the saved configuration of the existing cluster. Does not check whether
+/// the cluster's ports are free, because the cluster may be running and using them.
 pub fn refuse_contradiction(
     user_dirs: &UserDirs,
     request: &LaunchRequest,
@@ -442,8 +443,8 @@ pub struct DryRun {
     pub notices: Vec<String>,
 }
 
-/// Returns what a request would start, without starting anything. Fails if the request is invalid or
-/// contradicts the stored cluster, or its ports are not available.
+/// Returns the ports and directory that the requested cluster would use, without starting it. Fails if the request is
+/// invalid, contradicts the cluster's saved configuration, or needs ports that are not available.
 pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, StartError> {
     let (directory, stored) = stored(user_dirs, request)?;
     let mut notices = Vec::new();

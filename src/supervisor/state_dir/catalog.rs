@@ -19,8 +19,9 @@ pub fn find(user_dirs: &UserDirs, name: &ClusterName) -> Option<ClusterDir> {
     entry_at(&user_dirs.clusters().join(name.as_str()))
 }
 
-/// Creates the link that lets commands find the cluster in `path` by name. A cluster from another data home lacks
-/// this link. Does nothing if the name is in use or `path` has no cluster. Fails if the link cannot be created.
+/// Creates the symlink that lets commands find the cluster in `path` by name. The symlink is missing if the cluster was
+/// created under a different user data directory. Does nothing if the name is in use or `path` has no cluster. Fails if
+/// the symlink cannot be created.
 pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError> {
     let name = spec_in(path).and_then(|spec| spec.name.parse::<ClusterName>().ok());
     let Some(name) = name.filter(|name| find(user_dirs, name).is_none()) else {
@@ -76,9 +77,7 @@ pub fn sweep(user_dirs: &UserDirs) -> Result<Vec<ClusterName>, DirectoryError> {
     Ok(removed)
 }
 
-/// Finds and locks ephemeral clusters whose supervisor has exited.
-///
-/// Their directories have our marker and an ephemeral spec. They stay locked until the result is dropped.
+/// Finds the temporary clusters whose supervisor has exited, and locks their directories until the result is dropped.
 /// Fails if a directory cannot be read or locked.
 pub fn abandoned(user_dirs: &UserDirs) -> Result<Vec<(ClusterName, ClaimedDir)>, DirectoryError> {
     let mut found = Vec::new();

@@ -46,14 +46,14 @@ impl ClaimedDir {
         &self.dir
     }
 
-    /// Records the cluster's id, so that commands can detect a different cluster in the linked directory. Call this
-    /// after the first spec was saved. Fails if the id file cannot be written.
+    /// Saves the cluster's id, so that later commands notice if the cluster's symlink leads to a different cluster's
+    /// data. Call this after the cluster's configuration was first saved. Fails if the id file cannot be written.
     pub fn store_id(&self) -> Result<(), DirectoryError> {
         link::store_id(&self.entry)
     }
 
-    /// Completes when the cluster's directory, its content or the link to it was removed. No command
-    /// could find the supervisor then.
+    /// Returns a future that completes when the cluster's directory, its contents or the symlink to it is deleted.
+    /// After that, CLI commands can no longer find the cluster's supervisor process.
     pub fn removed(&self) -> impl Future<Output = ()> + use<> {
         let (entry, dir) = (self.entry.clone(), self.dir.clone());
         let locked = self
@@ -76,10 +76,11 @@ impl ClaimedDir {
         }
     }
 
-    /// Removes the directory with all data of the cluster, the link to it in [`UserDirs::clusters`], and the
-    /// supervisor's log if that is empty. Then releases the lock. After [`ClusterDir::keep_logs`], the
-    /// directory stays with the nodes' logs. Fails if the directory lacks our marker, or a file cannot be
-    /// removed.
+    /// Deletes the cluster's directory and its symlink in [`UserDirs::clusters`], then releases the directory lock.
+    /// Also deletes the supervisor's log if it is empty. The nodes' logs are kept if [`ClusterDir::keep_logs`] was
+    /// called.
+    ///
+    /// Fails if a file cannot be removed, or if the directory lacks the file that marks it as created by this tool.
     pub fn wipe(self) -> Result<(), DirectoryError> {
         let path = self.dir.path();
         // If the directory or the link was removed by hand, a new cluster may have its path.
@@ -100,8 +101,8 @@ impl ClaimedDir {
         Ok(())
     }
 
-    /// Removes the cluster's directory like [`Self::wipe`], and the supervisor's log even if it is not empty.
-    /// Fails if the directory lacks our marker, or a file cannot be emptied or removed.
+    /// Removes the cluster's directory like [`Self::wipe`], and also removes a non-empty supervisor log. Fails if the
+    /// directory lacks the file that marks it as a cluster directory, or if a file cannot be emptied or removed.
     pub fn wipe_with_log(self) -> Result<(), DirectoryError> {
         if self.log.exists() {
             super::create_file(&self.log).map_err(io_error("empty", &self.log))?;
@@ -215,8 +216,8 @@ pub fn claim(
     }
 }
 
-/// Claims the directory of an existing cluster; `None` if it was removed meanwhile. Fails if its path cannot
-/// be resolved or opened.
+/// Tries to lock the directory of an existing cluster for this process. Returns `None` if the directory has been
+/// removed. Fails if its path cannot be resolved or opened.
 pub fn take_existing(
     user_dirs: &UserDirs,
     name: &ClusterName,
@@ -350,7 +351,7 @@ fn mark(claimed: ClaimedDir) -> Result<ClaimResult, DirectoryError> {
     Ok(ClaimResult::Taken(claimed))
 }
 
-/// The spec in a directory that may belong to a cluster; `None` if there is no valid one.
+/// Reads the cluster configuration stored in the directory `path`. Returns `None` if it is missing or invalid.
 pub fn spec_in(path: &Path) -> Option<ClusterSpec> {
     let path = std::fs::canonicalize(path).ok()?;
     ClusterDir { path }.load_spec().ok().flatten()

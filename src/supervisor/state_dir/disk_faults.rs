@@ -27,9 +27,10 @@ const SAVED_QUOTA: &str = "quota.saved";
 const FULL_QUOTA: u64 = (1 << 20) - 1;
 
 impl ClusterDir {
-    /// Injects a disk fault with blocking I/O, and describes what it damaged or deleted. Returns `None` for a full
-    /// disk or a power loss, which the node simulates itself. Fails on an I/O error, or if there is no file of the
-    /// class to damage.
+    /// Injects a disk fault into the data directory of `node`, and returns a description of what was damaged or
+    /// deleted. Returns `None` for a full disk or a power loss, which the node simulates itself.
+    ///
+    /// Does blocking I/O. Fails on an I/O error, or if the node has no file of the kind that `fault` targets.
     pub fn break_disk(&self, node: NodeId, fault: DiskFault) -> io::Result<Option<String>> {
         let dir = self.node_data(node);
         match fault {
@@ -63,9 +64,9 @@ impl ClusterDir {
         }
     }
 
-    /// Makes a node record which data is synced, from its next start on, as [`DiskFault::PowerLoss`]
-    /// requires. The node must have stopped gracefully, because the files that exist count as synced.
-    /// Fails if the data directory cannot be written.
+    /// Prepares a node for [`DiskFault::PowerLoss`]: from its next start, the node tracks which data it has synced. All
+    /// existing files count as synced, so the node must have stopped gracefully. Fails if the data directory cannot be
+    /// written.
     pub fn record_syncs(&self, node: NodeId) -> io::Result<()> {
         write(&self.node_data(node).join(LEDGER), "")
     }
@@ -165,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damage_hits_a_file_of_the_requested_class() {
+    fn the_disk_damage_fault_corrupts_a_file_of_the_requested_kind() {
         let dir = tempfile::tempdir().unwrap();
         let names = [
             "groups/1/0.log",

@@ -20,8 +20,8 @@ pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     store_id(link)
 }
 
-/// Stores the id of the cluster that is in the linked directory now. Does nothing if `entry` is no link.
-/// Fails if the id file cannot be written.
+/// Records the id of the cluster that the symlink `entry` points to. Removes the recorded id instead if `entry` is not
+/// a symlink to a persistent cluster. Fails if the id file cannot be updated.
 pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
     let spec = spec_in(entry).filter(|spec| entry.is_symlink() && !spec.ephemeral);
     let Some(id) = spec.map(|spec| spec.id.to_string()) else {
@@ -35,20 +35,22 @@ pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
     written.map_err(io_error("write", &path))
 }
 
-/// Whether `entry` links to a directory that is gone, or that a cluster of another name uses by now.
+/// Returns whether a cluster's symlink `entry` is stale: its target directory is gone, or now holds a cluster with a
+/// different name.
 pub fn is_stale(entry: &Path) -> bool {
     let has_other_name = || spec_in(entry).is_some_and(|spec| !entry.ends_with(&spec.name));
     entry.is_symlink() && (!entry.exists() || has_other_name())
 }
 
-/// Whether the cluster id in the linked directory differs from the id that `up` last recorded, for example after a
-/// backup was restored. Only `up` accepts such a cluster.
+/// Returns whether the symlink `entry` points to a directory whose cluster id differs from the id recorded for the
+/// link, for example after a backup was restored. Only the `up` command accepts such a cluster.
 pub fn has_other_id(entry: &Path) -> bool {
     let stored = stored_id(entry).filter(|_| entry.is_symlink());
     stored.is_some_and(|id| spec_in(entry).is_some_and(|spec| spec.id.to_string() != id))
 }
 
-/// Removes the link and its id file. Fails if the link is missing, or either cannot be removed.
+/// Removes the symlink to a cluster's directory, and the file beside it that stores the cluster id. Fails if the
+/// symlink is missing, or if either cannot be removed.
 pub fn remove(link: &Path) -> Result<(), DirectoryError> {
     std::fs::remove_file(link).map_err(io_error("remove", link))?;
     remove_id(link)

@@ -129,6 +129,7 @@ impl ClusterDir {
         self.node(node).join(NODE_LOG)
     }
 
+    /// The path of the node's configuration file, `node.json`.
     pub fn node_spec(&self, node: NodeId) -> PathBuf {
         self.node(node).join(NODE_SPEC)
     }
@@ -137,8 +138,8 @@ impl ClusterDir {
         self.node(node).join("data")
     }
 
-    /// The warning for a cluster that has lost the data of every node. The nodes cannot tell that from a
-    /// first start. `None` for any other cluster.
+    /// Returns a warning if the cluster has run before but every node's data directory is now empty, and `None`
+    /// otherwise. The nodes cannot detect this loss themselves, because it looks like a first start.
     pub fn loss_of_all_data(&self) -> Option<String> {
         let spec = self.load_spec().ok().flatten()?;
         let is_empty = spec
@@ -151,7 +152,8 @@ impl ClusterDir {
         })
     }
 
-    /// Whether the directory contains our marker, so that it may be deleted.
+    /// Returns whether the directory has the marker file that chronik-dev puts in its cluster directories. Only such a
+    /// directory may be deleted.
     pub fn is_ours(&self) -> bool {
         self.path.join(MARKER).is_file()
     }
@@ -161,12 +163,12 @@ impl ClusterDir {
         claim::is_locked(&self.path)
     }
 
-    /// Whether the cluster has been ready once.
+    /// Whether the cluster has ever completed startup and become ready.
     pub fn formed(&self) -> bool {
         self.path.join(FORMED).exists()
     }
 
-    /// Records that the cluster has been ready once. Fails if the file cannot be written.
+    /// Records on disk that the cluster has completed startup at least once. Fails if the file cannot be written.
     pub fn set_formed(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(FORMED);
         create_file(&path)
@@ -174,14 +176,15 @@ impl ClusterDir {
             .map_err(io_error("create", &path))
     }
 
-    /// The control socket of the supervisor that runs, or that ran last. Fails if none has stored its path.
+    /// Returns the control socket path that the current or most recent supervisor saved in this directory. Fails if no
+    /// path was saved.
     pub fn socket(&self) -> io::Result<PathBuf> {
         let path = std::fs::read(self.path.join(CONTROL))?;
         Ok(OsString::from_vec(path).into())
     }
 
-    /// Stores the path of the control socket, so that a command finds it in any environment. Fails if the
-    /// file cannot be written.
+    /// Writes the path of the supervisor's control socket to the cluster directory, so that CLI commands find the
+    /// socket regardless of their environment variables. Fails if the file cannot be written.
     pub fn set_socket(&self, socket: &Path) -> Result<(), DirectoryError> {
         let path = self.path.join(CONTROL);
         let written =
@@ -189,13 +192,15 @@ impl ClusterDir {
         written.map_err(io_error("write", &path))
     }
 
-    /// Whether a cluster spec may be stored here. False only if both copies are certainly gone.
+    /// Whether this directory might contain a cluster's saved configuration. Returns false only if the file and its
+    /// backup copy are both known to be missing.
     pub fn may_have_spec(&self) -> bool {
         let files = [self.spec_file(), self.spec_copy()];
         files.iter().any(|file| file.try_exists().unwrap_or(true))
     }
 
-    /// Creates the marker, without which no command finds the directory. Fails if the file cannot be written.
+    /// Creates the marker file that identifies this directory as a cluster directory. Commands do not find a directory
+    /// without it. Fails if the file cannot be written.
     pub fn mark(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(MARKER);
         create_file(&path)
@@ -223,7 +228,8 @@ impl ClusterDir {
         std::fs::remove_dir(&self.path)
     }
 
-    /// An error if less than `needed` bytes are free. No error if the file system does not tell.
+    /// Checks that the directory's file system has at least `needed` bytes free. Also succeeds if the free space cannot
+    /// be determined.
     pub fn check_space(&self, needed: u64) -> Result<(), DirectoryError> {
         match disk_space(&self.path) {
             Ok(DiskSpace { free, .. }) if free < needed => Err(DirectoryError::NoSpace {
@@ -259,8 +265,11 @@ impl ClusterDir {
         }
     }
 
-    /// Loads the spec, and repairs a corrupt copy from the intact one. The caller must hold the lock. If both copies
-    /// are corrupt, renames the spec and fails. Also fails if another user could have written its engine commands.
+    /// Loads the cluster's saved configuration, which is stored twice, and repairs a corrupt copy from the intact one.
+    /// The caller must hold the directory's lock.
+    ///
+    /// If both copies are corrupt, renames the file and fails. Also fails if it contains broker launch commands that
+    /// another user could have written.
     pub fn load_or_set_aside(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         match self.load_spec() {
             Err(DirectoryError::Damaged { path, source }) => Err(set_aside(path, source)),
@@ -279,7 +288,8 @@ impl ClusterDir {
         }
     }
 
-    /// Stores both copies of the spec, each durably and atomically. Fails on a serialization or I/O error.
+    /// Writes the cluster's configuration to its file and to a backup copy, each durably and atomically. Fails on a
+    /// serialization or I/O error.
     pub fn save_spec(&self, spec: &ClusterSpec) -> Result<(), DirectoryError> {
         let path = self.spec_file();
         let text = sealed(&path, spec)?;

@@ -48,7 +48,7 @@ fn taken(claim: ClaimResult) -> ClaimedDir {
 }
 
 #[test]
-fn a_directory_cannot_be_claimed_twice() {
+fn a_cluster_directory_cannot_be_locked_again_until_its_lock_is_released() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let first = taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());
@@ -60,7 +60,7 @@ fn a_directory_cannot_be_claimed_twice() {
 }
 
 #[test]
-fn probing_the_directory_lock_does_not_fail_a_concurrent_claim() {
+fn checking_whether_a_directory_is_locked_does_not_make_a_concurrent_lock_attempt_fail() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let claimed = taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());
@@ -83,7 +83,7 @@ fn probing_the_directory_lock_does_not_fail_a_concurrent_claim() {
 }
 
 #[test]
-fn a_spec_round_trips_and_a_damaged_one_is_renamed() {
+fn loading_renames_the_cluster_config_file_if_it_and_its_backup_are_corrupt() {
     let root = tempfile::tempdir().unwrap();
     let claimed = taken(claim(&user_dirs(root.path()), &name(), &DataLocation::Default).unwrap());
     let dir = claimed.dir();
@@ -110,7 +110,7 @@ fn a_spec_round_trips_and_a_damaged_one_is_renamed() {
 }
 
 #[test]
-fn a_directory_with_node_data_but_no_cluster_spec_cannot_be_claimed() {
+fn the_supervisor_rejects_a_directory_that_has_node_data_but_no_cluster_spec() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let claimed = taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());
@@ -121,7 +121,7 @@ fn a_directory_with_node_data_but_no_cluster_spec_cannot_be_claimed() {
 }
 
 #[test]
-fn a_foreign_directory_is_refused_and_left_alone() {
+fn a_directory_with_unrelated_files_is_rejected_as_a_cluster_directory() {
     let root = tempfile::tempdir().unwrap();
     let foreign = root.path().join("foreign");
     std::fs::create_dir(&foreign).unwrap();
@@ -151,7 +151,7 @@ fn a_cluster_name_maps_to_one_directory() {
 }
 
 #[test]
-fn only_ephemeral_directories_without_a_supervisor_are_removed() {
+fn cleanup_removes_only_directories_of_ephemeral_clusters_that_no_longer_run() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let claimed = taken(claim(&user_dirs, &name(), &DataLocation::Ephemeral).unwrap());
@@ -179,7 +179,7 @@ fn the_cluster_directory_and_spec_are_accessible_only_to_their_owner() {
 }
 
 #[test]
-fn a_wipe_keeps_a_newer_cluster_with_the_same_name() {
+fn wiping_a_cluster_does_not_delete_a_newer_cluster_with_the_same_name() {
     for home in [DataLocation::Default, DataLocation::Ephemeral] {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());

@@ -70,8 +70,9 @@ impl UserDirs {
         PortLocks::open(&root.unwrap_or_else(shared_root).join("ports"))
     }
 
-    /// A path for the control socket of the cluster in `directory`, in the first private directory that can
-    /// be used. Fails if there is none.
+    /// Chooses the path of a cluster's control socket. The file name is derived from the cluster's `name` and
+    /// `directory`. The socket goes into the first usable runtime directory that is private to this user. Fails if
+    /// there is no such directory.
     pub fn socket(&self, name: &str, directory: &Path) -> Result<PathBuf, UserDirError> {
         let file = socket_name(name, directory);
         let mut error = None;
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_names_in_different_directories_get_different_sockets() {
+    fn clusters_with_the_same_name_in_different_directories_get_different_socket_paths() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let one = user_dirs.socket("dev", Path::new("/one")).unwrap();

@@ -14,17 +14,17 @@ async fn loses_in_a_partition(bug: &str) {
 }
 
 #[tokio::test]
-async fn planted_bug_ack_at_append_is_visible_to_clients() {
+async fn the_planted_bug_that_acks_before_commit_loses_records_in_a_network_partition() {
     Box::pin(loses_in_a_partition("ack-at-append")).await;
 }
 
 #[tokio::test]
-async fn planted_bug_ack_when_deposed_is_visible_to_clients() {
+async fn the_planted_bug_that_lets_a_deposed_leader_ack_loses_acked_records() {
     Box::pin(loses_in_a_partition("ack-when-deposed")).await;
 }
 
 #[tokio::test]
-async fn planted_bug_ack_while_leaving_is_visible_to_clients() {
+async fn the_planted_bug_that_acks_during_shutdown_loses_acked_records() {
     let cluster = infested("ack-while-leaving").await;
     let report = check_during(&cluster, replace_leader(&cluster, "stop")).await;
     assert!(report.counts.lost > Some(0), "no acked record was lost");
@@ -32,7 +32,7 @@ async fn planted_bug_ack_while_leaving_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_ack_before_sync_is_visible_to_clients() {
+async fn the_injected_ack_before_sync_bug_loses_acked_records_when_all_nodes_are_killed() {
     let cluster = infested("ack-before-sync").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
@@ -45,7 +45,7 @@ async fn planted_bug_ack_before_sync_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_ack_without_majority_is_visible_to_clients() {
+async fn the_planted_bug_that_acks_without_a_majority_loses_acked_records() {
     let cluster = infested("ack-without-majority").await;
     cluster.create_topic("orders", 1).await;
     let alone = cluster.leader("orders", 0).await;
@@ -71,7 +71,7 @@ async fn planted_bug_ack_without_majority_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_ack_as_follower_is_visible_to_clients() {
+async fn the_injected_ack_as_follower_bug_makes_followers_ack_records_and_drop_them() {
     let cluster = infested("ack-as-follower").await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;
@@ -89,7 +89,7 @@ async fn planted_bug_ack_as_follower_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_offset_off_by_one_after_restart_is_visible_to_clients() {
+async fn the_deliberate_off_by_one_bug_makes_produce_return_a_wrong_offset_after_a_restart() {
     let cluster = infested("offset-off-by-one-after-restart").await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;

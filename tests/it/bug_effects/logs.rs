@@ -18,7 +18,7 @@ use crate::{offsets, produce};
 const GROUP: &str = "accounting";
 
 #[tokio::test]
-async fn planted_bug_dedupe_lost_on_failover_is_visible_to_clients() {
+async fn the_planted_bug_that_loses_producer_state_on_failover_duplicates_records() {
     let cluster = infested("dedupe-lost-on-failover").await;
     let report = check_during(&cluster, replace_leader(&cluster, "kill")).await;
     let duplicated = report.counts.duplicated;
@@ -41,7 +41,7 @@ fn is_each_hundredth(report: &CheckReport, affected: u64) {
 }
 
 #[tokio::test]
-async fn planted_bug_last_record_dropped_is_visible_to_clients() {
+async fn the_planted_bug_that_drops_the_last_record_of_a_batch_loses_acked_records() {
     let cluster = infested("last-record-dropped").await;
     let report = check_load(&cluster, 1).await;
     is_each_hundredth(&report, report.counts.lost.unwrap());
@@ -60,7 +60,7 @@ async fn planted_bug_value_corrupted_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_wrong_partition_is_visible_to_clients() {
+async fn the_checker_detects_the_planted_bug_that_puts_records_in_the_wrong_partition() {
     let cluster = infested("wrong-partition").await;
     let report = check_load(&cluster, 6).await;
     let astray = report.invariant(Invariant::NoPhantomRecords).broken;
@@ -69,7 +69,7 @@ async fn planted_bug_wrong_partition_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_replica_diverges_is_visible_to_clients() {
+async fn the_planted_bug_that_corrupts_follower_records_fails_the_replica_comparison() {
     let cluster = infested("replica-diverges").await;
     let report = check_load(&cluster, 1).await;
     let differ = report.invariant(Invariant::ReplicasConverge).broken;
@@ -78,7 +78,7 @@ async fn planted_bug_replica_diverges_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_group_offset_rewinds_is_visible_to_clients() {
+async fn the_planted_offset_rewind_bug_lowers_committed_offsets_after_a_restart() {
     let cluster = infested("group-offset-rewinds").await;
     cluster.create_topic("orders", 1).await;
     until("an offset is committed", async || {
@@ -116,7 +116,7 @@ async fn committed(cluster: &Cluster) -> Result<i64, CallError> {
 }
 
 #[tokio::test]
-async fn planted_bug_topic_lost_on_restart_is_visible_to_clients() {
+async fn the_planted_topic_loss_bug_removes_a_topic_from_metadata_after_a_restart() {
     let cluster = infested("topic-lost-on-restart").await;
     cluster.create_topic("orders", 1).await;
     cluster.run("kill all").await;
@@ -130,7 +130,7 @@ async fn planted_bug_topic_lost_on_restart_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_epoch_stays_is_visible_to_clients() {
+async fn the_planted_leader_epoch_bug_keeps_the_epoch_at_1_after_a_failover() {
     let cluster = infested("epoch-stays").await;
     cluster.create_topic("orders", 1).await;
     let first = cluster.leader("orders", 0).await;

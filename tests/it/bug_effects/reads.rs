@@ -13,7 +13,7 @@ use crate::support::wait::until;
 const PARTITION: TopicPartition = TopicPartition(0, 0);
 
 #[tokio::test]
-async fn planted_bug_serve_before_own_commit_is_visible_to_clients() {
+async fn the_high_watermark_goes_back_if_a_deliberate_bug_lets_a_new_leader_serve_too_early() {
     let cluster = infested("serve-before-own-commit").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let action = async {
@@ -52,7 +52,7 @@ async fn high_watermark_goes_back(cluster: &Cluster) -> Option<(i64, i64)> {
 }
 
 #[tokio::test]
-async fn planted_bug_fetch_past_high_watermark_is_visible_to_clients() {
+async fn the_planted_bug_that_ignores_the_high_watermark_exposes_uncommitted_records() {
     let cluster = infested("fetch-past-high-watermark").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let alone = cluster.leader("orders", 0).await;
@@ -82,7 +82,7 @@ async fn planted_bug_fetch_past_high_watermark_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_high_watermark_regresses_is_visible_to_clients() {
+async fn the_planted_bug_that_lowers_the_high_watermark_affects_every_50th_response() {
     let cluster = infested("high-watermark-regresses").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
@@ -97,7 +97,7 @@ async fn planted_bug_high_watermark_regresses_is_visible_to_clients() {
 }
 
 #[tokio::test]
-async fn planted_bug_fetch_skips_a_batch_is_visible_to_clients() {
+async fn the_planted_bug_that_skips_a_fetched_batch_makes_a_consumer_miss_records() {
     let cluster = infested("fetch-skips-a-batch").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;

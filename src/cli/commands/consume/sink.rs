@@ -55,8 +55,9 @@ impl<'a> Sink<'a> {
         self.left == 0
     }
 
-    /// Prints or collects records up to the limit. Returns the offset after the last one, or `None` if it
-    /// took none. Fails if stdout cannot be written.
+    /// Outputs `records` until the `consume` command's record limit is reached. With `--json`, collects them instead of
+    /// printing them. Returns the offset after the last record taken, or `None` if none was taken. Fails if stdout
+    /// cannot be written.
     pub fn take(&mut self, partition: u32, records: &[Record]) -> Result<Option<i64>, Failure> {
         let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
         let records = &records[..records.len().min(wanted)];
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn placeholders_in_record_data_are_not_expanded() {
+    fn the_output_format_does_not_expand_placeholders_inside_a_record_value() {
         assert_eq!(filled("{value}"), "v{key}");
         assert_eq!(
             filled("{topic}/{partition}@{offset}\\t{key} {timestamp}"),

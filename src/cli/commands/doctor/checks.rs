@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn the_open_file_hint_needs_root_only_above_the_hard_limit() {
+    fn the_hint_for_raising_the_open_file_limit_asks_for_root_only_above_the_hard_limit() {
         assert_eq!(file_limit(4000, 4000, 4000).problem, None);
         let within = fix(file_limit(1024, 8000, 4000)).unwrap();
         assert!(within.starts_with("ulimit -n 4000"), "{within}");
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_held_by_another_cluster_is_a_problem_for_an_existing_cluster_but_not_a_new_one() {
+    fn the_doctor_command_tolerates_a_port_clash_between_clusters_only_for_a_new_cluster() {
         let conflict = |user: Option<&str>, stored: Option<&str>| PortConflict {
             taken: PortTaken {
                 port: 9092,
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn doctor_runs_every_check_and_leaves_no_files() {
+    fn the_doctor_command_runs_every_check_and_leaves_no_files() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let locks = user_dirs.port_locks().unwrap();
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn doctor_reports_a_supervisor_log_without_a_cluster_as_a_leftover() {
+    fn the_doctor_command_reports_a_supervisor_log_whose_cluster_no_longer_exists() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let name = "gone".parse().unwrap();

@@ -32,7 +32,8 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
-/// Checks this machine. A bad finding sets the exit code; the call fails only if the checks cannot start.
+/// Runs the `doctor` command, which checks whether this machine can run a cluster. A serious problem results in a
+/// nonzero exit code. Returns `Err` only if the checks cannot start.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer);
     let plan_of = match find(&user_dirs(), &cluster.name) {

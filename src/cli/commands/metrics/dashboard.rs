@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn panels_do_not_overlap_and_every_series_selects_cluster_and_node() {
+    fn every_dashboard_query_filters_by_cluster_and_node() {
         let dashboard = dashboard();
         let panels = dashboard["panels"].as_array().unwrap();
         let mut places: Vec<String> = panels.iter().map(|p| p["gridPos"].to_string()).collect();

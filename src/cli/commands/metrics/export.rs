@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_export_overwrites_its_own_unchanged_files() {
+    fn a_metrics_export_overwrites_the_unedited_files_of_an_earlier_export() {
         let home = tempfile::tempdir().unwrap();
         let directory = home.path().join("made/on/the/way");
         export(&directory, 9092).unwrap();
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn an_export_does_not_overwrite_foreign_or_edited_files() {
+    fn the_metrics_export_does_not_overwrite_files_that_the_user_created_or_edited() {
         for name in ["prometheus.yml", "grafana/chronik-dev.json", "README.md"] {
             let home = tempfile::tempdir().unwrap();
             let path = home.path().join(name);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_created_is_reported() {
+    fn the_metrics_export_fails_if_its_output_directory_cannot_be_created() {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("file");
         fs::write(&file, "").unwrap();

@@ -16,8 +16,8 @@ pub enum Quantile {
 }
 
 impl Histogram {
-    /// Takes pairs of upper bound and cumulative count. `None` if the counts do not ascend or the last bound
-    /// is not infinite.
+    /// Builds a histogram from buckets given as (upper bound, cumulative count). Returns `None` if the counts decrease
+    /// or the highest bound is not infinite.
     pub fn new(mut cumulated: Vec<(f64, f64)>) -> Option<Self> {
         cumulated.sort_by(|(one, _), (other, _)| one.total_cmp(other));
         let grows = cumulated.is_sorted_by(|(_, one), (_, other)| one <= other);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn since_subtracts_an_earlier_histogram() {
+    fn subtracting_an_earlier_histogram_gives_the_increase_of_each_bucket() {
         let then = histogram(&[(1.0, 3.0), (INF, 4.0)]);
         let now = histogram(&[(1.0, 3.0), (INF, 9.0)]);
         assert_eq!(now.since(&then), Some(histogram(&[(1.0, 0.0), (INF, 5.0)])));

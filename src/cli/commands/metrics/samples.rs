@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::digest::TimedScrape;
 use super::scrape::Scrape;
 
-/// Parses Prometheus `text` as a scrape taken `seconds` after the first. Panics if it is invalid.
+/// Builds a metrics scrape for tests from Prometheus `text`. `seconds` is the time since the first scrape. Panics if
+/// the text is invalid.
 pub fn shot(seconds: f64, text: &str) -> TimedScrape {
     TimedScrape {
         at: Duration::from_secs_f64(seconds),

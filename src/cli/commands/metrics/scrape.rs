@@ -168,7 +168,7 @@ h_bucket{le=\"+Inf\"} 2
     }
 
     #[test]
-    fn an_invalid_sample_is_rejected_with_its_line() {
+    fn the_prometheus_parser_reports_the_line_number_of_an_invalid_sample() {
         for line in [
             "<html>",
             "a",

@@ -177,7 +177,7 @@ fn whole(number: Option<f64>) -> String {
     or_dash(number.map(|number| format!("{number:.0}")))
 }
 
-/// A node as JSON. Unknown values are null.
+/// Returns a node's state and metrics summary as JSON. Unknown values are null.
 pub fn json(node: &NodeDigest) -> Value {
     let (mut data, state, reason) = match &node.figures {
         Ok(figures) if figures.ready => (to_json(figures), "ready", None),

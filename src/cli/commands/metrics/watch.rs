@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn elapsed_time_is_rounded_up_to_whole_scrape_steps() {
+    fn elapsed_time_is_rounded_up_to_a_whole_number_of_scrape_intervals() {
         let over = Duration::from_secs(2);
         let steps = [0, 190, 200, 201, 1_900, 5_000];
         let steps = steps.map(|ms| steps_in(Duration::from_millis(ms), over));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_invalid_metrics_response_is_reported_with_its_line() {
+    async fn the_error_for_a_malformed_metrics_response_names_the_line_number() {
         assert!(answer("a 1\n").await.is_ok());
         let error = answer("<html>\n").await.unwrap_err();
         assert!(

@@ -75,8 +75,8 @@ impl ClientEnds {
         })
     }
 
-    /// Builds the fault; a role such as `leader` means the node that has it now. Fails if the selector is
-    /// invalid or cannot be resolved.
+    /// Builds a fault that applies `effect` to connections between the selected clients and nodes. A node selector such
+    /// as `leader` is resolved once, during this call. Fails if the selector is invalid or cannot be resolved.
     pub async fn resolve(
         self,
         cluster: &Cluster,

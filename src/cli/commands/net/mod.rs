@@ -286,7 +286,8 @@ pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxEr
     Ok(LinkFault::Partition(parsed?))
 }
 
-/// Parses `1..3`: all bytes from node 1 to node 3 are dropped. Fails for any other form.
+/// Parses a one-way link cut. For example, `1..3` drops all traffic from node 1 to node 3. Fails if `ends` does not
+/// have this form.
 pub fn cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
     let wrong = || FaultSyntaxError::Cut(ends.to_owned());
     let (from, to) = ends.split_once("..").ok_or_else(wrong)?;
@@ -296,7 +297,8 @@ pub fn cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
     })
 }
 
-/// Parses `1=2` and `200ms`: all bytes between nodes 1 and 2 are delayed. Fails if either is malformed.
+/// Builds a fault that delays all traffic between two nodes. `ends` names the nodes, such as `1=2`, and `delay` is a
+/// duration, such as `200ms`. Fails if either is malformed.
 pub fn slow(ends: &str, delay: &str) -> Result<LinkFault, FaultSyntaxError> {
     let ((a, b), delay) = (pair(ends)?, parse_duration(delay)?);
     Ok(LinkFault::Slow { a, b, delay })
@@ -326,7 +328,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partition_groups_are_parsed() {
+    fn the_node_groups_of_a_network_partition_are_parsed_from_comma_separated_lists() {
         let fault = partition(&["1,node-2", "3"]).unwrap();
         assert_eq!(fault.to_string(), "partition node-1,node-2 | node-3");
         assert_eq!(partition::<&str>(&[]), Err(FaultSyntaxError::NoGroups));
@@ -360,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_links_are_parsed() {
+    fn the_net_slow_command_parses_a_node_pair_and_a_delay() {
         let expected = LinkFault::Slow {
             a: NodeId(1),
             b: NodeId(2),

@@ -23,8 +23,8 @@ impl Source {
         }
     }
 
-    /// The next line; `None` at the end. A generated line starts with `number`. Fails if stdin cannot be
-    /// read.
+    /// Returns the next line to produce, or `None` at the end of the input. If this source generates its lines, the
+    /// line starts with `number`. Fails if stdin cannot be read.
     pub async fn next(&mut self, number: u64) -> std::io::Result<Option<Line>> {
         match self {
             Self::Lines(lines) => lines.recv().await.transpose(),

@@ -235,7 +235,7 @@ impl Args {
         Ok(())
     }
 
-    /// The command that repeats one run.
+    /// Builds the `chronik-dev scenario` command line that runs `scenario` again with the same seed and options.
     pub fn repeat(&self, scenario: Scenario, seed: u64, sizes: SizeChoice) -> String {
         let mut words = format!("chronik-dev scenario {} --seed {seed}", scenario.name);
         let mut add = |flag: &str, value: &dyn std::fmt::Display| {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn scenario_all_adds_small_segment_runs_with_the_extended_flag() {
+    fn the_extended_flag_adds_scenario_runs_with_small_log_segments() {
         let sizes = |words: &str, scenario| args(words).sizes(scenario);
         let (asked, small) = (SizeChoice::Asked, SizeChoice::Small);
         let all = "all --extended";
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn scenario_all_lists_the_scenarios_that_it_skips() {
+    fn selecting_all_scenarios_skips_those_that_cannot_run_on_the_cluster() {
         let count = |words: &str| {
             let args = args(words);
             (
@@ -349,14 +349,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_name_gets_a_suggestion() {
+    fn a_mistyped_scenario_name_gets_a_did_you_mean_hint() {
         let hints = |name: &str| args(name).chosen(&plan(&args(name))).unwrap_err().hints;
         assert_eq!(hints("leader-failure"), ["did you mean leader-failover?"]);
         assert!(hints("xyz").is_empty());
     }
 
     #[test]
-    fn only_chaos_accepts_a_duration() {
+    fn only_the_chaos_scenario_accepts_a_duration_option() {
         let lasting = |words: &str| {
             let args = args(words);
             args.chaos_duration(&args.chosen(&plan(&args)).unwrap())

@@ -86,7 +86,7 @@ impl ProgressLine {
         self.printer.say(self.printer.event_line(&line));
     }
 
-    /// Prints a line that stays above the live line.
+    /// Prints a permanent line of text above the progress indicator.
     pub fn line(&self, text: &str) {
         match &self.live {
             Some(live) => live.suspend(|| self.printer.say(text)),

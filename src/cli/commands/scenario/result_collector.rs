@@ -121,7 +121,7 @@ fn why(scenario: &ScenarioReport) -> String {
     format!("{}: {first}", scenario.name)
 }
 
-/// The result of a run in one line.
+/// Formats the result, title and duration of a scenario run as one line.
 pub fn line(title: &str, run: &RunReport) -> String {
     let conclusion = run.conclusion;
     format!(
@@ -150,7 +150,7 @@ mod tests {
     use crate::scenarios::report::samples::one_of_each;
 
     #[test]
-    fn the_exit_code_ranks_interrupted_over_failed_over_inconclusive() {
+    fn the_exit_code_reflects_the_most_severe_scenario_result() {
         let mut report = one_of_each();
         for (conclusion, code) in [
             (Conclusion::Interrupted, 130),

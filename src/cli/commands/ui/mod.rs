@@ -57,7 +57,8 @@ pub fn need_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Failure
     Err(Failure::usage(message).hint(cluster.command("status -w")))
 }
 
-/// Shows a running cluster, and leaves it running. Fails if it is not running, or the terminal is unusable.
+/// Opens the terminal dashboard for a running cluster. Closing the dashboard does not stop the cluster. Fails if the
+/// cluster is not running, or the terminal is unusable.
 pub fn watch(printer: &Printer, cluster: &Cluster) -> CommandResult {
     block_on(async {
         // If the cluster is not running, fail before the dashboard takes over the screen.
@@ -67,8 +68,8 @@ pub fn watch(printer: &Printer, cluster: &Cluster) -> CommandResult {
     })
 }
 
-/// Shows a cluster that `up --ui` starts. On exit, the user chooses whether the cluster stops. Fails if the
-/// cluster fails, or the terminal is unusable.
+/// Opens the terminal dashboard for the cluster that the `up --ui` command has launched. On quitting, the user chooses
+/// whether to stop the cluster. Returns an error if the cluster fails, or the terminal is unusable.
 pub async fn own(
     printer: &Printer,
     cluster: &Cluster,

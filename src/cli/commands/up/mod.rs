@@ -323,7 +323,7 @@ mod tests {
     use crate::supervisor::ClusterState;
 
     #[test]
-    fn the_ready_line_is_stable() {
+    fn the_summary_line_that_the_up_command_prints_has_a_stable_format() {
         let status = ClusterStatus {
             engine: None,
             container_bootstrap: None,

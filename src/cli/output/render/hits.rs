@@ -166,7 +166,8 @@ impl Hit {
     }
 }
 
-/// The hits as a table; empty if there are none. On a terminal, each hit fits in one line.
+/// Formats search hits as a table, or as an empty string if there are none. A row shows its topic only if that differs
+/// from the topic `searched`. On a terminal, each row is shortened to fit in one line.
 pub fn table(hits: &[Hit], searched: &str, style: Style) -> String {
     if hits.is_empty() {
         return String::new();
@@ -360,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_did_not_respond_causes_a_warning() {
+    fn search_output_warns_about_partitions_that_did_not_respond() {
         let hit = json!({ "_index": "orders", "_partition": 0, "_offset": 7, "_source": {} });
         let warnings = found(&hit).warnings();
         assert_eq!(

@@ -90,8 +90,8 @@ fn fail(printer: &Printer, failure: &Failure) -> u8 {
     failure.exit.code()
 }
 
-/// Formats `outcome` as the `--json` output. If it has an error, as after a failed check, the output contains both
-/// the data and the error.
+/// Formats a command's result as the JSON object that `--json` prints. The object can hold both data and an error, for
+/// example after a failed check.
 pub fn envelope(command: &str, outcome: &Outcome) -> String {
     let error = outcome.error.as_deref();
     let exact = outcome.exact.clone();
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_similar_name_is_suggested() {
+    fn a_mistyped_name_gets_a_suggestion_only_if_a_known_name_is_similar() {
         let names = ["orders", "payments"];
         assert_eq!(similar("oders", names.into_iter()), Some("orders"));
         assert_eq!(similar("payment", names.into_iter()), Some("payments"));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_printed_with_its_facts_and_hints() {
+    fn a_cli_error_is_printed_with_its_detail_lines_and_hints() {
         assert_eq!(
             text_of(&failure(), Style::plain()),
             "error: node-2 did not become ready within 30s\n  \
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_check_outputs_both_data_and_an_error() {
+    fn the_json_output_of_a_failed_command_can_contain_both_data_and_an_error() {
         let outcome = Outcome::new(json!({"verdict": "fail"})).with_error(failure());
         assert_eq!(outcome.exit, Exit::NotReady);
         let envelope = super::envelope("verify", &outcome);

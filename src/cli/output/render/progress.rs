@@ -269,6 +269,7 @@ fn bar(node: NodeId) -> ProgressBar {
         .with_prefix(node.to_string())
 }
 
+/// Creates a one-line spinner with a message, drawn on stderr.
 pub fn live_line() -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {msg}").expect("the template is valid");
     let bar = ProgressBar::new_spinner().with_style(style);
@@ -324,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_node_is_shown_with_its_reason() {
+    fn startup_progress_shows_what_a_node_is_waiting_for() {
         let event = ClusterEvent::NodeWaits {
             node: NodeId(3),
             phase: StartPhase::Linked,
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unexpected_exit_is_shown_as_died() {
+    fn the_progress_output_says_that_a_node_died_if_it_exited_unexpectedly() {
         let exited = |unasked| ClusterEvent::NodeExited {
             node: NodeId(2),
             exit: ProcessExit::Signal(9),

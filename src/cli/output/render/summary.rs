@@ -12,7 +12,7 @@ pub fn text(report: &Report, style: Style) -> String {
     painted.join("\n")
 }
 
-/// The header above a scenario's lines while it runs.
+/// Formats the title line that is printed above a scenario's progress output.
 pub fn header(scenario: &str, style: Style) -> String {
     style.magenta(&format!("── {} ──", title(scenario)))
 }
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_scenario_has_a_header() {
+    fn the_output_header_shows_the_scenario_name_in_title_case() {
         assert_eq!(
             header("clean-startup", Style::plain()),
             "── Clean Startup ──"

@@ -77,7 +77,8 @@ fn death(cluster: &str, node: &NodeView, style: Style) -> String {
     )
 }
 
-/// Describes when a fault ends: `for another 2.0 s`, or `until` and the command that ends it.
+/// Describes how long an injected fault lasts: `for another 2.0 s` if it has a time limit, otherwise `until COMMAND`,
+/// with the command that ends it.
 pub fn ends(cluster: &str, fault: &ActiveFault) -> String {
     fault.ends_in_ms.map_or_else(
         || format!("until {}", ending_command(cluster, fault)),
@@ -174,7 +175,7 @@ pub fn plan(plan: &PortPlan) -> String {
     table.text()
 }
 
-/// The port plan of `up --dry-run` as JSON, with one object for each port.
+/// Formats the ports that a cluster would use as JSON, one object per port, for the `up --dry-run` command.
 pub fn planned(plan: &PortPlan) -> Value {
     let rows = plan.0.iter().enumerate().flat_map(|(position, ports)| {
         let node = position + 1;

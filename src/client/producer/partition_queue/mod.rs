@@ -104,7 +104,8 @@ impl PartitionQueue {
 
     /// Closes the open batch, so that the next record starts another one.
     ///
-    /// Without a producer id the batch stays open: a sealed batch cannot get sequence numbers.
+    /// Does nothing while the producer is waiting for its producer id, because sequence numbers cannot be added to a
+    /// closed batch.
     pub fn seal(&mut self) {
         if self.open.is_empty() {
             return;
@@ -181,8 +182,8 @@ impl PartitionQueue {
         std::mem::take(&mut self.ready)
     }
 
-    /// Removes and returns all queued batches if the oldest record's scheduled send time is `due_at` or earlier.
-    /// Removes nothing while a batch is in flight.
+    /// Expires the queue: removes and returns all batches if the oldest record was due to be sent at or before
+    /// `due_at`. Removes nothing while a batch is in flight.
     pub fn expire(&mut self, due_at: Instant) -> VecDeque<SealedBatch> {
         let oldest = self.ready.front().map(|batch| batch.due_at);
         let expired = oldest
@@ -200,7 +201,8 @@ impl PartitionQueue {
         self.give_up()
     }
 
-    /// Whether the producer id was retired by [`Self::give_up`], so that sending needs a new one.
+    /// Returns whether this partition needs a new producer id before it can send again, because [`Self::give_up`]
+    /// abandoned batches that already had sequence numbers.
     pub fn is_spent(&self) -> bool {
         self.spent
     }
@@ -216,7 +218,8 @@ impl PartitionQueue {
         self.numbering == Numbering::Wanted
     }
 
-    /// Starts the sequence numbers at 0 with a new producer id. Panics if a sealed batch is queued or in flight.
+    /// Sets a new producer id and restarts the sequence numbers at 0. Panics if a batch built for the previous id is
+    /// still queued or in flight.
     pub fn identify(&mut self, identity: ProducerIdentity) {
         assert!(
             self.ready.is_empty() && self.in_flight.is_empty(),
@@ -244,7 +247,8 @@ impl PartitionQueue {
         matches!(self.route, Route::Unknown { .. })
     }
 
-    /// Sets the leader from a metadata response if it is unknown. Returns whether it was set.
+    /// Adopts `named`, the leader from a Metadata response, if the partition has no known leader. Ignores a leader that
+    /// recently failed to respond. Returns whether `named` was adopted.
     pub fn update_leader(&mut self, named: Leader, now: Instant) -> bool {
         let Route::Unknown { silent } = self.route else {
             return false;

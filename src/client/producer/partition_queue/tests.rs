@@ -38,7 +38,7 @@ fn at_most_five_batches_are_in_flight() {
 }
 
 #[test]
-fn a_timed_out_leader_is_accepted_again_in_a_new_epoch() {
+fn the_producer_uses_a_timed_out_leader_again_as_soon_as_the_leader_epoch_increases() {
     let mut queue = queue();
     let now = Instant::now();
     queue.lose_leader(LEADER.node, Some(now + std::time::Duration::from_secs(1)));
@@ -50,7 +50,7 @@ fn a_timed_out_leader_is_accepted_again_in_a_new_epoch() {
 }
 
 #[test]
-fn a_failure_of_another_broker_does_not_reset_the_leader() {
+fn the_queue_keeps_its_known_leader_when_a_request_to_a_non_leader_fails() {
     let mut queue = queue();
     queue.lose_leader(NodeId(2), None);
     assert!(!queue.wants_leader());

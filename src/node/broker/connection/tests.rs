@@ -205,7 +205,7 @@ async fn responses_are_sent_in_request_order() {
 }
 
 #[tokio::test]
-async fn pipelined_requests_start_in_order_and_an_exclusive_request_waits_for_them() {
+async fn a_request_that_must_run_alone_waits_for_earlier_pipelined_requests() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"p1", b"p2", b"p3", b"h4", b"p5"] {
@@ -242,7 +242,7 @@ async fn the_number_of_pipelined_requests_is_limited() {
 }
 
 #[tokio::test]
-async fn a_connection_continues_after_a_request_with_no_response_but_closes_on_a_fatal_error() {
+async fn a_connection_survives_a_request_that_needs_no_response_but_not_a_fatal_error() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"s1", b"e2", b"f3"] {
@@ -433,7 +433,7 @@ async fn a_request_waits_while_the_shared_memory_budget_is_exhausted() {
 }
 
 #[tokio::test]
-async fn a_small_request_does_not_wait_for_the_budget() {
+async fn a_small_request_is_served_even_if_the_request_memory_limit_is_reached() {
     let bench = bench(Limits {
         budget_bytes: 32 << 10,
         ..default_limits()

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_version_gets_only_the_api_versions_range() {
+    fn an_unsupported_api_versions_request_gets_only_the_version_range_of_that_api() {
         let answer = unsupported_version();
         assert_eq!(answer.error_code, 35);
         assert_eq!(answer.api_keys.len(), 1);

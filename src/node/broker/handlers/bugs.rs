@@ -39,8 +39,8 @@ pub fn corrupt_append(
     (requested, batch)
 }
 
-/// The error that a leader returns instead of appending `batch` under the planted bug `unknown-id-after-restart`,
-/// `ack-as-duplicate` or `late-for-idempotent`. `None` if no bug applies to this batch.
+/// Returns the error with which a leader wrongly rejects `batch` when a deliberate test bug is enabled. These bugs are
+/// `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`. Returns `None` if none applies.
 pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
     if planted(Bug::UnknownIdAfterRestart)
         && BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= FIRST_UNKNOWN_ID)
@@ -62,7 +62,8 @@ pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError>
     }
 }
 
-/// A copy of `batch` to append again if the planted bug `plain-batch-stored-twice` applies to it; otherwise `None`.
+/// Returns a copy of `batch` if the deliberate bug `plain-batch-stored-twice` is enabled and selects this batch. The
+/// caller appends the copy as a duplicate. Idempotent batches are never selected.
 pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
     let is_due = planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && is_due(batch);
     is_due.then(|| batch.clone())
@@ -101,9 +102,11 @@ fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition
     led.max_by_key(|other| other.topic() == requested.topic())
 }
 
-/// Whether a planted bug makes this fetch return no records. `passive-followers` affects all fetches from followers.
-/// `consumers-starve` affects leaders from epoch 2 on, but only if `min_bytes` is above 1, so that the final reads of a
-/// scenario succeed.
+/// Whether a deliberately injected bug makes this fetch return no records.
+///
+/// The bug `passive-followers` affects every fetch that a follower serves. The bug `consumers-starve` affects fetches
+/// that a leader serves in epoch 2 or later. It spares those with `min_bytes` of at most 1, so that a scenario can
+/// still verify the logs at its end.
 pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
     match serving {
         ServingRole::Leader { epoch } => {
@@ -123,8 +126,8 @@ pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
         && !HAS_REJECTED.swap(true, Ordering::Relaxed)
 }
 
-/// Returns the offsets for a produce response: unchanged, unless the planted bug `offset-off-by-one-after-restart` adds
-/// 1 to the base offset.
+/// Returns the offsets to report in a Produce response, which are normally `appended` unchanged. If the deliberate test
+/// bug `offset-off-by-one-after-restart` is enabled, a restarted node adds 1 to the base offset.
 pub fn reported_offsets(appended: Appended) -> Appended {
     let off = planted(Bug::OffsetOffByOneAfterRestart) && is_restarted();
     Appended {

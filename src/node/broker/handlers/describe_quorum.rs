@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn only_voters_with_all_entries_are_caught_up() {
+    fn describe_quorum_reports_a_caught_up_timestamp_only_for_voters_with_all_entries() {
         let response = describe(&Fixture::new().view(), 2, &quorum());
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id.0, partition.leader_epoch), (2, 4));

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn special_timestamps_require_a_minimum_version() {
+    fn list_offsets_rejects_a_sentinel_timestamp_that_the_request_version_does_not_support() {
         assert_eq!(OffsetQuery::of(1, -1), Ok(OffsetQuery::Latest));
         assert_eq!(OffsetQuery::of(1, -2), Ok(OffsetQuery::Earliest));
         assert_eq!(OffsetQuery::of(1, 0), Ok(OffsetQuery::At(0)));

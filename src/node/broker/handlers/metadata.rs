@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn auto_creation_timeouts_are_retriable_and_invalid_names_are_not() {
+    fn topic_auto_creation_returns_a_retriable_error_for_a_timeout_but_not_for_a_bad_name() {
         let judge = |code| retriable(&ApiError::new(code, "")).code();
         assert_eq!(judge(ResponseError::RequestTimedOut), 5);
         assert_eq!(judge(ResponseError::TopicAlreadyExists), 5);

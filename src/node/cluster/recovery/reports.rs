@@ -76,11 +76,12 @@ impl RecoveringReplica {
         terms.max().unwrap_or(0)
     }
 
-    /// The term and log end that this replica must recover to, computed from the other voters' reports.
+    /// Computes the term and log end that this replica must reach after losing data, from the log states that the other
+    /// voters have reported.
     ///
-    /// `None` until all other voters have reported: a missing one may be a leader that still counts this replica's acks
-    /// for lost entries. Unless the group is new, also `None` until every majority with this replica includes another
-    /// voter that knows its own log end.
+    /// Returns `None` until all of them have reported, because a silent voter may be a leader that still counts this
+    /// replica's acks for the lost entries. Unless the Raft group is new, there is a second condition: every majority
+    /// that includes this replica must include another voter that knows where its own log ends.
     pub fn conclusion(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
         let complete = self.reports.values().filter(|report| report.knows_end());
@@ -118,13 +119,15 @@ impl RecoveringReplica {
         self.reports.values().all(is_learner)
     }
 
-    /// Whether the group is known to have held entries.
+    /// Whether this replica's state or a report from another replica shows that the Raft group has ever had log
+    /// entries.
     pub fn held_entries(&self) -> bool {
         let held = |one: &ReplicaReport| one.last.is_some_and(|last| last.index > 0);
         self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
     }
 
-    /// The voters that have not reported, or do not know how far their own logs reached.
+    /// Returns the other voters whose log end this recovering replica does not know yet. Either they have not
+    /// responded, or they do not know where their own log ended.
     pub fn missing(&self) -> Vec<NodeId> {
         let knows = |node: &NodeId| self.reports.get(node).is_some_and(ReplicaReport::knows_end);
         let others = self.others.iter().copied();
@@ -150,8 +153,9 @@ impl RecoveringReplica {
         })
     }
 
-    /// A recovery target at the end of the most up-to-date remaining log. Later entries are lost, so the user must have
-    /// accepted data loss. `None` until all other voters have reported.
+    /// Returns the term and log end to recover to, based on the most up-to-date log that any voter still has. Later
+    /// entries are lost, so call this only if the user has accepted data loss. Returns `None` until all other voters
+    /// have reported their log ends.
     pub fn best_copy(&self) -> Option<RecoveryTarget> {
         let lasts = self.reports.values().map(|report| report.last);
         let end = lasts.chain([self.own.last]).max().flatten();
@@ -163,8 +167,9 @@ impl RecoveringReplica {
         })
     }
 
-    /// If no member can win an election, the replica with the most up-to-date log makes all members voters. Returns the
-    /// new term for that change if this is that replica and all reports have arrived. Otherwise returns `None`.
+    /// Returns the new term in which this replica should make all members voters, to unblock a group that cannot elect
+    /// a leader. Returns `None` unless all other replicas have reported their logs, this log is the most up to date,
+    /// and no member can win an election.
     ///
     /// No member can win if all logs are empty, a learner has the longest log, or a damaged log lists former voters.
     pub fn term_to_force_voters(&self) -> Option<u64> {
@@ -225,13 +230,13 @@ mod tests {
     }
 
     #[test]
-    fn the_lower_node_id_forces_a_membership_change_when_both_logs_are_empty() {
+    fn of_two_replicas_with_empty_logs_only_the_lower_node_id_forces_a_membership_change() {
         let [one, two] = [1, 2].map(|node| report(node, None, RecoveryState::Complete));
         assert_eq!((forces(&one, &two), forces(&two, &one)), (Some(6), None));
     }
 
     #[test]
-    fn a_learner_forces_a_membership_only_if_no_other_member_is_ahead_or_electable() {
+    fn a_learner_forces_a_membership_change_only_if_no_other_member_is_ahead_or_electable() {
         let learner = report(2, Some(9), RecoveryState::Complete);
         let lost = |index| {
             let to = LogPosition { term: 1, index };
@@ -249,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_whose_log_lists_former_voters_forces_the_current_membership() {
+    fn recovery_forces_a_membership_change_if_a_replicas_log_lists_outdated_voters() {
         let naming = |voters: &[u64]| ReplicaReport {
             configurations: Some(vec![voters.iter().copied().map(MemberId).collect()]),
             ..report(1, Some(9), RecoveryState::Complete)

@@ -77,7 +77,8 @@ pub async fn commit<L: StateLog>(
     OffsetCommitResponse::default().with_topics(topics.collect())
 }
 
-/// Whether a commit names only partitions that do not exist. It then creates no group and opens no transaction.
+/// Whether an offset commit names only partitions that do not exist. Such a commit creates no consumer group and opens
+/// no transaction.
 pub fn is_all_unknown(checked: &[Result<OffsetChange, ResponseError>]) -> bool {
     let mut checked = checked.iter();
     checked.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
@@ -131,8 +132,8 @@ pub async fn store<L: StateLog>(
         .await
 }
 
-/// For each partition of the request, in order: the change to store, or an error. A partition fails
-/// if it is unknown or its metadata is too large.
+/// Validates an OffsetCommit request. Returns the offset to store, or an error, for each partition in request order. A
+/// partition gets an error if it is unknown or its commit metadata is too large.
 pub fn checked_changes(
     image: &MetadataImage,
     request: &OffsetCommitRequest,

@@ -124,7 +124,8 @@ impl Coordinator {
         }
     }
 
-    /// Whether [`Self::purge_topics`] last ran with the metadata image at log index `applied`.
+    /// Returns whether the offsets of deleted topics were last removed ([`Self::purge_topics`]) at the metadata log
+    /// index `applied`.
     pub fn is_purged_at(&self, applied: u64) -> bool {
         self.purged_at == Some(applied)
     }

@@ -6,7 +6,8 @@ use crate::node::consumer_groups::records::GroupValue;
 use crate::node::coordinator::ReplayMode;
 
 impl Coordinator {
-    /// Applies an offset record from the log.
+    /// Applies an offset commit or deletion from `__consumer_offsets` to the group `id`. A commit creates the group if
+    /// it does not exist.
     pub fn replay_offset(
         &mut self,
         id: &str,

@@ -129,7 +129,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Restores the members from the log. Does not change the offsets.
+    /// Restores the group's members, leader and generation from its record in `__consumer_offsets`. Does not change the
+    /// committed offsets.
     pub fn restore(&mut self, value: GroupValue, now: EventTime) {
         self.clear_membership();
         self.generation = value.generation;
@@ -175,7 +176,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Kafka's name of the state.
+    /// Returns the name that Kafka uses for the group's current state, such as `Stable`.
     pub fn state_name(&self) -> &'static str {
         match self.state {
             State::Empty => "Empty",

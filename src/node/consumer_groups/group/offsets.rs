@@ -150,8 +150,9 @@ impl GroupOffsets {
         }
     }
 
-    /// Clears the in-flight marks that [`Self::begin`] set. If `stored` is `Ok`, applies the changes: at once if
-    /// `producer` is `None`, otherwise when that producer's transaction commits.
+    /// Finishes the offset write that [`Self::begin`] started. `stored` is the result of the log append; on an error,
+    /// the changes are dropped. If `producer` is set, the changes take effect only when that producer's transaction
+    /// commits.
     pub fn end(
         &mut self,
         changes: Vec<OffsetChange>,
@@ -175,8 +176,8 @@ impl GroupOffsets {
         }
     }
 
-    /// Sets or deletes a committed offset after its record is stored. Offsets that open transactions wrote earlier for
-    /// the partition will no longer take effect.
+    /// Sets or deletes a partition's committed offset, once `change` is stored in the log. The change overrides any
+    /// offsets for that partition that are pending in open transactions.
     pub fn apply(&mut self, change: OffsetChange) {
         self.replace(change, self.last_pending);
     }

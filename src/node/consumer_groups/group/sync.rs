@@ -103,8 +103,9 @@ impl ConsumerGroup {
         self.write(record, done, effects);
     }
 
-    /// Ends the sync phase after the write of `assignment`: sends each waiting member its part or, if `result` is an
-    /// error, rebalances again. Does nothing if another rebalance has started.
+    /// Answers the waiting SyncGroup requests with each member's part of `assignment`. `result` is the outcome of
+    /// writing the assignment to the log; an error fails the requests and starts a new rebalance. Does nothing if
+    /// another rebalance has already started.
     pub fn assigned(
         &mut self,
         generation: i32,

@@ -8,7 +8,7 @@ use super::*;
 use crate::model::TopicId;
 
 #[test]
-fn an_offset_key_has_version_one() {
+fn the_key_of_an_offset_commit_record_is_encoded_with_schema_version_1() {
     let golden = b"\x00\x01\x00\x02g1\x00\x05topic\x00\x00\x00\x07";
     assert_eq!(offset_key("g1", "topic", 7), &golden[..]);
     let key = Key::Offset {
@@ -23,7 +23,7 @@ fn an_offset_key_has_version_one() {
 }
 
 #[test]
-fn a_group_key_has_version_two() {
+fn the_key_of_a_group_metadata_record_is_encoded_with_version_2() {
     let golden = b"\x00\x02\x00\x02g1";
     assert_eq!(group_key("g1"), &golden[..]);
     let group = "g1".into();
@@ -115,7 +115,7 @@ fn group() -> GroupValue {
 }
 
 #[test]
-fn a_group_value_is_written_in_version_three() {
+fn group_metadata_is_encoded_in_version_3_of_kafkas_record_schema() {
     let golden = b"\x00\x03\
         \x00\x08consumer\
         \x00\x00\x00\x03\
@@ -163,7 +163,7 @@ fn a_version_zero_group_value_is_decoded_with_defaults_for_newer_fields() {
 }
 
 #[test]
-fn the_topics_of_a_subscription_are_read() {
+fn topic_names_are_decoded_from_the_subscription_metadata_of_a_consumer() {
     let subscription =
         b"\x00\x01\x00\x00\x00\x02\x00\x01a\x00\x02bc\xff\xff\xff\xff\x00\x00\x00\x00";
     let topics = vec!["a".to_owned(), "bc".to_owned()];
@@ -189,7 +189,7 @@ proptest! {
     }
 
     #[test]
-    fn every_truncated_value_is_rejected(cut in 0_usize..60) {
+    fn decoding_rejects_a_truncated_group_metadata_record(cut in 0_usize..60) {
         let whole = group().encode();
         prop_assume!(cut < whole.len());
         prop_assert!(GroupValue::decode(&whole[..cut]).is_err());

@@ -30,8 +30,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// Replays into `standby` the records that it lacks, up to the high watermark. Fails if the log cannot be read or a
-    /// batch cannot be decoded.
+    /// Brings a standby coordinator up to date by replaying the log up to the high watermark. Fails if the log cannot
+    /// be read or a batch cannot be decoded.
     pub async fn replay_new_records(
         &self,
         standby: &mut StandbyCoordinator<M>,

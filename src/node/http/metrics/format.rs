@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_accept_header_weights_select_the_format() {
+    fn the_metrics_format_is_chosen_by_the_q_values_of_the_accept_header() {
         let prometheus = "application/openmetrics-text;version=1.0.0,\
              application/openmetrics-text;version=0.0.1;q=0.75,text/plain;version=0.0.4;q=0.5,*/*;q=0.1";
         assert_eq!(asked(&[prometheus]), Format::OpenMetrics);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn an_accept_header_that_names_openmetrics_selects_it() {
+    fn metrics_use_the_openmetrics_format_if_the_accept_header_requests_it() {
         assert_eq!(
             asked(&["application/openmetrics-text"]),
             Format::OpenMetrics

@@ -53,7 +53,7 @@ fn classic_output_matches_the_snapshot() {
 }
 
 #[test]
-fn both_formats_report_the_same_values() {
+fn the_prometheus_and_openmetrics_formats_report_the_same_values() {
     let numbers = |text: &str| {
         let mut numbers: Vec<String> = text
             .lines()

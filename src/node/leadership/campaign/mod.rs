@@ -46,8 +46,8 @@ impl VoterView<'_> {
         self.voters.iter().filter(reached).collect()
     }
 
-    /// Whether this node is a voter, it reaches a majority of the voters, and the last known leader
-    /// reaches no majority.
+    /// Whether this node may start an election. It must be a voter and reach a majority of the voters. It must not
+    /// campaign while the last known leader still serves a majority.
     pub fn may_campaign(&self) -> bool {
         self.voters.contains(self.me)
             && self.peers.reaches_majority(self.me, &self.voters)
@@ -189,8 +189,8 @@ impl Campaign {
         }
     }
 
-    /// Sets the deadline by which the other voters must send their last log positions. Keeps an existing deadline.
-    /// Called when this node notices the loss of the leader.
+    /// Starts the wait for the other voters' last log positions, which this node needs to decide whether to campaign.
+    /// Call this when the leader is lost. If the wait has already started, its deadline stays the same.
     pub fn start_exchange(&mut self, now: Instant, view: &VoterView<'_>) {
         let exchange = match view.leader {
             LastLeader::Unknown => FIRST_EXCHANGE,
@@ -207,9 +207,10 @@ impl Campaign {
             .collect()
     }
 
-    /// Whether this state can be dropped, given that this node has no reason to campaign. True once
-    /// [`Self::start_exchange`] has run or the state is [`RETRY`] old. The wait preserves log positions that arrive
-    /// before this node notices the loss of the leader.
+    /// Returns whether a node that has no reason to campaign can discard this `Campaign`. It can once
+    /// [`Self::start_exchange`] has run, or [`RETRY`] after the `Campaign` was created.
+    ///
+    /// The delay preserves log positions that other voters send before this node notices that the leader is gone.
     pub fn is_over(&self, now: Instant) -> bool {
         self.decide_at.is_some() || now >= self.since + RETRY
     }
@@ -219,12 +220,11 @@ impl Campaign {
         self.log_ends.insert(from, end);
     }
 
-    /// Decides when this node campaigns, once all reached voters have sent their last log positions
-    /// or the time limit has passed.
+    /// Schedules this node's Raft campaign. Does nothing until all reachable voters have sent their last log positions,
+    /// or the wait for them has timed out. `end` is this node's last log position.
     ///
-    /// If a reached voter has a longer log, that voter should campaign. A campaign of this node
-    /// could not win, and would only raise the term that the other voter has to exceed. So this
-    /// node waits, and then compares the log positions again.
+    /// If a reachable voter has a longer log, this node waits and then compares again. Its campaign could not win, and
+    /// would only raise the term that the other voter has to exceed.
     pub fn decide(
         &mut self,
         now: Instant,

@@ -49,13 +49,13 @@ fn end(term: u64, index: u64) -> LogPosition {
 }
 
 #[test]
-fn a_leader_that_no_voter_reaches_is_replaced() {
+fn voters_may_campaign_if_none_of_them_can_reach_the_leader() {
     let peers = table(&[(1, peer(false, &[1, 2, 3])), (3, peer(true, &[2, 3]))]);
     assert!(view(2, &peers, 1).may_campaign());
 }
 
 #[test]
-fn one_cut_edge_does_not_depose_the_leader() {
+fn one_cut_network_link_does_not_depose_the_leader() {
     let peers = table(&[(1, peer(false, &[1, 3])), (3, peer(true, &[1, 2, 3]))]);
     assert!(!view(2, &peers, 1).may_campaign());
 }
@@ -129,7 +129,7 @@ fn a_voter_may_campaign_exactly_when_it_reaches_a_majority_and_the_leader_does_n
 }
 
 #[test]
-fn a_leader_is_not_replaced_before_its_first_ping_arrives() {
+fn a_follower_does_not_campaign_while_it_awaits_the_first_ping_of_a_live_leader() {
     let peers = table(&[(1, peer(true, &[])), (3, peer(true, &[2, 3]))]);
     assert!(!view(2, &peers, 1).may_campaign());
 }
@@ -141,7 +141,7 @@ fn a_leader_that_reports_reaching_no_majority_is_replaced() {
 }
 
 #[test]
-fn a_restarted_leader_is_replaced_although_it_is_reachable() {
+fn a_voter_may_campaign_against_a_reachable_leader_that_has_restarted() {
     let peers = table(&[(1, peer(true, &[1, 2, 3])), (3, peer(true, &[1, 2, 3]))]);
     let restarted = VoterView {
         me: NodeId(2),
@@ -172,7 +172,7 @@ fn the_voter_with_the_longest_log_campaigns_at_once_and_the_others_wait() {
 }
 
 #[test]
-fn a_node_backs_off_once_for_an_election_in_progress() {
+fn a_node_postpones_its_campaign_only_once_for_the_same_ongoing_election() {
     let now = Instant::now();
     let mut campaign = opened(now);
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
@@ -191,7 +191,7 @@ fn a_node_backs_off_once_for_an_election_in_progress() {
 }
 
 #[test]
-fn a_node_does_not_back_off_for_the_old_term_or_its_own_campaign() {
+fn a_node_does_not_mistake_a_past_election_or_its_own_campaign_for_a_rival_candidate() {
     let now = Instant::now();
     let mut campaign = opened(now);
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
@@ -242,7 +242,7 @@ fn the_campaign_backoff_resets_when_a_voter_returns() {
 }
 
 #[test]
-fn the_backoff_doubles_with_each_election_of_another_node_up_to_a_limit() {
+fn the_election_backoff_doubles_with_each_new_term_up_to_a_limit() {
     let mut now = Instant::now();
     let mut campaign = opened(now);
     for (term, factor) in (6..).zip([1, 2, 4, 8, 8]) {
@@ -253,7 +253,7 @@ fn the_backoff_doubles_with_each_election_of_another_node_up_to_a_limit() {
 }
 
 #[test]
-fn replica_order_breaks_ties_between_equal_logs() {
+fn with_equal_logs_the_voter_that_is_later_in_the_replica_list_delays_its_campaign() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (2, peer(true, &[2, 3]))]);
     let mut second = opened(now);
@@ -263,7 +263,7 @@ fn replica_order_breaks_ties_between_equal_logs() {
 }
 
 #[test]
-fn a_voter_delays_its_campaign_for_a_preferred_replica_with_an_unknown_log_position() {
+fn a_voter_delays_its_campaign_if_a_preferred_replica_has_not_reported_its_log_end() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (2, peer(true, &[2, 3]))]);
     let mut second = opened(now);
@@ -294,7 +294,7 @@ fn a_node_campaigns_after_the_timeout_even_if_peer_log_positions_are_missing() {
 }
 
 #[test]
-fn jitter_lengthens_the_pause_after_a_campaign() {
+fn jitter_lengthens_the_wait_between_two_election_campaigns() {
     let now = Instant::now();
     assert_eq!(opened(now).count_attempt(1, now, 1.0), RETRY * 2);
 }

@@ -234,7 +234,8 @@ impl Detector {
         reached.map(|(id, _)| *id)
     }
 
-    /// The longest delay of this node's timer in the current and the previous [`LATENESS_PERIOD`].
+    /// Returns the longest time by which the failure detector's own timer recently fired late. It covers the current
+    /// and the previous [`LATENESS_PERIOD`].
     pub fn worst_lateness(&self) -> Duration {
         self.lateness.current.max(self.lateness.previous)
     }

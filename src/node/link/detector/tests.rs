@@ -94,7 +94,7 @@ fn a_peer_that_never_pinged_is_up_until_the_ping_timeout() {
 }
 
 #[test]
-fn a_timer_delay_reported_by_a_peer_extends_its_ping_timeout() {
+fn the_failure_detector_waits_longer_for_a_peer_that_reports_scheduling_delays() {
     let mut bench = Bench::linked();
     bench.lateness = Duration::from_millis(200);
     bench.ping(&[1]);
@@ -109,7 +109,7 @@ fn a_timer_delay_reported_by_a_peer_extends_its_ping_timeout() {
 }
 
 #[test]
-fn a_local_timer_delay_extends_the_timeout_of_later_pings_too() {
+fn the_failure_detector_waits_longer_for_pings_after_its_own_timer_fired_late() {
     let mut bench = Bench::linked();
     bench.now = bench.detector.next_wake + Duration::from_millis(200);
     bench.detector.wake(bench.now);
@@ -121,7 +121,7 @@ fn a_local_timer_delay_extends_the_timeout_of_later_pings_too() {
 }
 
 #[test]
-fn the_detector_reports_its_longest_recent_timer_delay_but_not_process_pauses() {
+fn the_failure_detector_tracks_the_longest_recent_delay_of_its_own_timer() {
     let mut bench = Bench::linked();
     let mut delay = |ms| {
         bench.now = bench.detector.next_wake + Duration::from_millis(ms);
@@ -136,7 +136,7 @@ fn the_detector_reports_its_longest_recent_timer_delay_but_not_process_pauses() 
 }
 
 #[test]
-fn a_refused_first_dial_does_not_mark_the_peer_down() {
+fn the_detector_does_not_mark_a_peer_down_if_the_first_connection_attempt_is_refused() {
     let mut bench = Bench::new();
     assert!(bench.ended().publish, "the reason is news");
     assert!(!bench.ended().publish, "the same reason is not");
@@ -145,7 +145,7 @@ fn a_refused_first_dial_does_not_mark_the_peer_down() {
 }
 
 #[test]
-fn a_peer_is_linked_only_with_streams_in_both_directions() {
+fn a_peer_counts_as_connected_only_after_both_nodes_have_dialed_each_other() {
     let mut bench = Bench::new();
     bench.on(PeerEvent::Dialed { boot: BOOT });
     assert!(!bench.state().linked);
@@ -159,7 +159,7 @@ fn a_peer_is_linked_only_with_streams_in_both_directions() {
 }
 
 #[test]
-fn a_hello_triggers_a_dial_back_and_counts_as_a_ping() {
+fn a_handshake_from_a_peer_makes_the_node_connect_back_to_that_peer() {
     let mut bench = Bench::new();
     let effects = bench.on(PeerEvent::Accepted { boot: BOOT });
     assert!(effects.redial && effects.ping);
@@ -167,7 +167,7 @@ fn a_hello_triggers_a_dial_back_and_counts_as_a_ping() {
 }
 
 #[test]
-fn pings_keep_a_peer_up_and_only_changes_are_published() {
+fn a_ping_triggers_a_peer_state_update_only_if_it_reports_a_change() {
     let mut bench = Bench::linked();
     for _ in 0..20 {
         bench.run(200);
@@ -204,7 +204,7 @@ fn a_peer_is_marked_down_exactly_at_its_ping_timeout() {
 }
 
 #[test]
-fn a_lost_link_and_a_refused_dial_mark_the_peer_down_at_once() {
+fn the_detector_marks_a_disconnected_peer_down_as_soon_as_a_reconnect_is_refused() {
     let mut bench = Bench::linked();
     assert!(bench.lost().ping);
     bench.on(PeerEvent::AcceptedLost);
@@ -218,7 +218,7 @@ fn a_lost_link_and_a_refused_dial_mark_the_peer_down_at_once() {
 }
 
 #[test]
-fn a_dial_begun_before_the_link_was_lost_does_not_mark_the_peer_down() {
+fn the_detector_ignores_a_failed_connect_that_began_before_the_peer_disconnected() {
     let mut bench = Bench::linked();
     let began = bench.now;
     bench.run(5);
@@ -244,7 +244,7 @@ fn a_failed_dial_does_not_mark_a_peer_with_an_open_inbound_stream_down() {
 }
 
 #[test]
-fn an_unanswered_dial_does_not_mark_the_peer_down() {
+fn the_detector_does_not_mark_a_peer_down_when_a_connection_attempt_times_out() {
     let mut bench = Bench::linked();
     bench.lost();
     bench.on(PeerEvent::AcceptedLost);
@@ -254,7 +254,7 @@ fn an_unanswered_dial_does_not_mark_the_peer_down() {
 }
 
 #[test]
-fn a_peer_is_down_after_a_lost_inbound_stream_a_lost_outbound_one_and_a_failed_dial() {
+fn a_peer_is_marked_down_once_both_connections_are_lost_and_reconnecting_fails() {
     let mut bench = Bench::linked();
     let effects = bench.on(PeerEvent::AcceptedLost);
     assert!(
@@ -268,7 +268,7 @@ fn a_peer_is_down_after_a_lost_inbound_stream_a_lost_outbound_one_and_a_failed_d
 }
 
 #[test]
-fn a_hello_with_a_new_boot_id_after_a_lost_link_counts_as_a_restart() {
+fn the_failure_detector_treats_a_peer_that_reconnects_with_a_new_boot_id_as_restarted() {
     let mut bench = Bench::linked();
     bench.on(PeerEvent::Pinged {
         boot: BOOT,
@@ -294,7 +294,7 @@ fn a_hello_with_a_new_boot_id_after_a_lost_link_counts_as_a_restart() {
 }
 
 #[test]
-fn a_restarted_peer_is_up_after_its_hello() {
+fn the_failure_detector_marks_a_restarted_peer_as_up_after_the_handshake() {
     let mut bench = Bench::linked();
     bench.lost();
     bench.on(PeerEvent::AcceptedLost);
@@ -306,7 +306,7 @@ fn a_restarted_peer_is_up_after_its_hello() {
 }
 
 #[test]
-fn a_peer_stays_linked_when_its_inbound_stream_is_replaced() {
+fn a_peer_still_counts_as_connected_when_its_inbound_stream_is_replaced() {
     let mut bench = Bench::linked();
     bench.on(PeerEvent::Accepted { boot: BOOT });
     let effects = bench.on(PeerEvent::AcceptedLost);
@@ -315,7 +315,7 @@ fn a_peer_stays_linked_when_its_inbound_stream_is_replaced() {
 }
 
 #[test]
-fn a_late_local_timer_extends_the_ping_timeouts() {
+fn the_failure_detector_does_not_count_its_own_stall_toward_a_peers_ping_timeout() {
     let mut bench = Bench::linked();
     bench.run(200);
     bench.now += Duration::from_secs(10);
@@ -329,7 +329,7 @@ fn a_late_local_timer_extends_the_ping_timeouts() {
 }
 
 #[test]
-fn a_late_timer_extends_a_deadline_by_at_most_one_ping_timeout() {
+fn a_stall_of_the_failure_detector_gives_a_peer_at_most_one_extra_ping_timeout() {
     let mut bench = Bench::linked();
     bench.now += Duration::from_secs(10);
     bench.ping(&[2, 3]);
@@ -341,7 +341,7 @@ fn a_late_timer_extends_a_deadline_by_at_most_one_ping_timeout() {
 }
 
 #[test]
-fn timer_granularity_does_not_count_as_a_delay() {
+fn timer_ticks_that_are_2_ms_late_do_not_extend_the_ping_timeout() {
     let mut bench = Bench::linked();
     while bench.state().alive {
         bench.now = bench.detector.next_wake + Duration::from_millis(2);
@@ -352,7 +352,7 @@ fn timer_granularity_does_not_count_as_a_delay() {
 }
 
 #[test]
-fn an_incoming_ping_triggers_outgoing_pings_that_are_almost_due() {
+fn the_failure_detector_sends_an_almost_due_ping_early_when_it_receives_a_ping() {
     let mut bench = Bench::linked();
     bench.run(20);
     assert!(!bench.ping(&[2, 3]).ping, "ours went out just now");

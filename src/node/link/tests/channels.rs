@@ -5,7 +5,7 @@ use futures::future::join_all;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_go_both_ways_on_both_channels() {
+async fn nodes_can_call_each_other_on_both_the_control_and_the_bulk_channel() {
     let plan = Plan::new(3);
     let nodes = plan.start_all().await;
     for channel in [Channel::Control, Channel::Bulk] {
@@ -31,7 +31,7 @@ async fn the_caller_receives_the_peers_error() {
 }
 
 #[tokio::test]
-async fn one_way_messages_arrive_in_order_with_their_group() {
+async fn one_way_messages_arrive_in_order_and_keep_their_raft_group_id() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     for number in 0..100_u32 {
@@ -56,7 +56,7 @@ async fn one_way_messages_arrive_in_order_with_their_group() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_of_a_group_keep_their_order_under_load() {
+async fn requests_of_one_raft_group_reach_a_peer_in_send_order_under_load() {
     let plan = Plan::new(3);
     let nodes = plan.start_all().await;
     let calls = (0..3000_u32).map(|number| {
@@ -122,7 +122,7 @@ async fn a_call_without_an_answer_times_out() {
 }
 
 #[tokio::test]
-async fn an_unknown_node_is_reported_as_down() {
+async fn an_rpc_to_an_unknown_node_fails_with_a_node_down_error() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     for stranger in [1, 9] {

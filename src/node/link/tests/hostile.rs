@@ -24,7 +24,7 @@ async fn refusal(change: impl FnOnce(&mut NodeSpec)) -> String {
 }
 
 #[tokio::test]
-async fn a_cluster_id_mismatch_is_rejected_with_both_cluster_ids() {
+async fn a_peer_with_the_wrong_cluster_id_is_rejected_with_an_error_that_names_both_ids() {
     let theirs = ClusterId(Uuid::from_u128(8));
     let reason = refusal(|spec| spec.cluster_id = theirs).await;
     let ours = ClusterId(Uuid::from_u128(7));
@@ -44,7 +44,7 @@ async fn a_wrong_secret_is_rejected_without_being_echoed() {
 }
 
 #[tokio::test]
-async fn a_node_id_mismatch_is_rejected_with_both_node_ids() {
+async fn a_connection_to_the_wrong_node_is_rejected_with_the_expected_and_actual_node_id() {
     let reason = refusal(|spec| spec.peers[0].id = NodeId(3)).await;
     assert_eq!(
         reason,
@@ -92,7 +92,7 @@ async fn an_http_1_connection_is_closed() {
 }
 
 #[tokio::test]
-async fn a_tls_connection_is_closed() {
+async fn the_peer_port_closes_a_connection_that_starts_a_tls_handshake() {
     let hello = [&[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3][..], &[0x5a; 512]].concat();
     assert!(closes(&hello).await);
 }
@@ -114,6 +114,6 @@ async fn a_connection_that_sends_nothing_is_closed() {
 }
 
 #[tokio::test]
-async fn http_2_without_a_hello_is_closed() {
+async fn a_node_closes_an_http2_connection_that_sends_no_peer_handshake() {
     assert!(closes(&[PREFACE, SETTINGS].concat()).await);
 }

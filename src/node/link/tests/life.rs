@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_node_is_marked_down_and_its_calls_fail() {
+async fn peers_mark_a_node_down_after_it_closes_its_connections() {
     let plan = Plan::new(3);
     let nodes = plan.start_all().await;
     let (pending, ()) = tokio::join!(nodes[0].call(3, Channel::Control, b"hang"), async {
@@ -67,7 +67,7 @@ async fn a_restarted_node_reconnects_with_a_new_boot_id() {
 }
 
 #[tokio::test]
-async fn a_node_reports_why_a_peer_is_not_linked() {
+async fn a_node_reports_why_it_cannot_connect_to_a_peer() {
     let plan = Plan::new(2);
     let node = plan.start(1, 1).await;
     assert_eq!(node.links.peers_and_silence()[0].2, None);
@@ -82,7 +82,7 @@ async fn a_node_reports_why_a_peer_is_not_linked() {
 }
 
 #[tokio::test]
-async fn a_linked_peer_has_a_recent_ping() {
+async fn a_node_reports_a_recent_ping_from_a_connected_peer() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let heard = nodes[0].links.peers_and_silence()[0].2.unwrap();
@@ -105,7 +105,7 @@ async fn closing_or_dropping_the_links_ends_all_their_tasks() {
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_an_error() {
+async fn starting_the_peer_listener_fails_if_the_raft_port_is_in_use() {
     let plan = Plan::new(2);
     let held = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let mut spec = plan.spec(1);

@@ -43,7 +43,7 @@ impl BlockableNode {
 }
 
 #[tokio::test]
-async fn a_node_with_a_blocked_runtime_is_marked_down_only_after_the_stuck_timeout() {
+async fn a_peer_with_a_blocked_async_runtime_is_marked_down_only_after_a_timeout() {
     let plan = Plan::new(2);
     let first = plan.start(1, 10).await;
     let second = BlockableNode::start(plan.spec(2), 20);

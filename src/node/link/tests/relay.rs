@@ -89,7 +89,7 @@ async fn pair() -> (Plan, [Relay; 2], Vec<Node>) {
 }
 
 #[tokio::test]
-async fn a_link_through_relays_carries_calls_on_both_channels() {
+async fn peers_connected_through_proxies_exchange_rpcs_on_the_control_and_bulk_channels() {
     let (_plan, _relays, nodes) = pair().await;
     for channel in [Channel::Control, Channel::Bulk] {
         assert_eq!(nodes[0].call(2, channel, b"hi").await.unwrap(), "node-1:hi");

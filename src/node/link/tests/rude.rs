@@ -87,7 +87,7 @@ fn request() -> Frame {
 }
 
 #[tokio::test]
-async fn a_valid_hand_built_request_gets_a_response() {
+async fn a_node_responds_to_a_valid_request_frame_from_a_raw_grpc_client() {
     let mut rude = RawPeer::new().await;
     let mut answers = rude
         .send_frames(Channel::Control, vec![request()])
@@ -98,7 +98,7 @@ async fn a_valid_hand_built_request_gets_a_response() {
 }
 
 #[tokio::test]
-async fn an_unknown_service_closes_the_connection() {
+async fn a_peer_request_for_an_unknown_rpc_service_closes_the_connection() {
     let mut frame = request();
     frame.method = 99;
     assert!(
@@ -148,7 +148,7 @@ async fn an_oversized_message_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn a_call_without_a_hello_is_rejected_with_a_reason() {
+async fn a_node_rejects_a_peer_rpc_that_lacks_the_hello_handshake() {
     let mut rude = RawPeer::new().await;
     let nothing = Request::new(tokio_stream::pending::<Batch>());
     let status = rude.client.link(nothing).await.unwrap_err();
@@ -157,7 +157,7 @@ async fn a_call_without_a_hello_is_rejected_with_a_reason() {
 }
 
 #[tokio::test]
-async fn a_connection_rejects_a_second_stream_after_its_first_one_ends() {
+async fn a_peer_cannot_open_a_second_grpc_stream_on_a_connection_even_after_the_first_ends() {
     let mut rude = RawPeer::new().await;
     let mut request = Request::new(tokio_stream::empty::<Batch>());
     let metadata = request.metadata_mut();
@@ -169,7 +169,7 @@ async fn a_connection_rejects_a_second_stream_after_its_first_one_ends() {
 }
 
 #[tokio::test]
-async fn a_link_accepts_a_newer_connection_attempt_and_rejects_an_older_one() {
+async fn a_peer_connection_is_replaced_by_a_newer_one_but_not_by_an_older_one() {
     let plan = Plan::new(2);
     let link = PeerLink::new(plan.spec(1).peers[0].clone());
     let hello = |boot, attempt| super::super::hello::PeerHello {

@@ -53,7 +53,7 @@ fn a_topic_name_is_unique_and_reusable_after_deletion() {
 }
 
 #[test]
-fn a_topic_records_the_next_producer_id_at_its_creation() {
+fn creating_a_topic_stores_the_lowest_unallocated_producer_id_in_its_metadata() {
     let mut image = MetadataImage::default();
     Command::AllocateProducerIds.apply(&mut image, 7);
     assert_eq!(
@@ -142,7 +142,7 @@ fn producer_id_blocks_never_overlap() {
 }
 
 #[test]
-fn a_reassignment_completes_only_for_its_latest_target_and_then_cannot_be_canceled() {
+fn the_completion_of_a_superseded_partition_reassignment_is_ignored() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 1);
     let (topic, partition) = (orders.id, 0);

@@ -72,8 +72,10 @@ impl Compaction {
         }
     }
 
-    /// Called every second. Starts a compaction pass if one is due. Otherwise a leader may propose how far to compact
-    /// next. `term` is set while this replica leads and accepts appends. `stable` is the last stable offset.
+    /// Drives log compaction; call it every second. Starts a compaction pass if one is due. Otherwise a leader may
+    /// propose, through Raft, the offset up to which to compact next.
+    ///
+    /// `term` is `Some` while this replica leads and accepts appends. `stable` is the last stable offset.
     pub fn tick(&mut self, configs: &TopicConfigs<'_>, term: Option<u64>, stable: i64) {
         self.release_entries();
         if self.is_running() {

@@ -21,7 +21,8 @@ use crate::protocol::records::{self, BatchHeader, Batches, KeyedRecord};
 /// How many bytes of batches are read at once.
 const READ_BYTES: usize = 1 << 20;
 
-/// Whether compaction or tombstone removal has not yet reached the offsets that the leader has planned.
+/// Whether the log needs a compaction pass. The leader sets target offsets for compaction and for tombstone removal,
+/// and a pass is needed until this replica has reached both.
 pub fn is_due(log: &GroupLog) -> bool {
     let plan = log.compaction_plan();
     let (upto, tombstones_upto) = progress(log);

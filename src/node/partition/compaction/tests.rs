@@ -35,7 +35,7 @@ fn tombstones_are_kept_for_their_retention_time() {
 }
 
 #[test]
-fn the_age_resets_when_the_tracked_value_changes() {
+fn a_compaction_timer_restarts_from_zero_when_the_value_it_watches_changes() {
     let mut field = None;
     assert_eq!(age(&mut field, Some(5), 100), 0);
     assert_eq!(age(&mut field, Some(5), 130), 30);
@@ -196,7 +196,7 @@ fn compaction_keeps_only_the_last_record_of_each_key() {
 }
 
 #[test]
-fn a_tombstone_is_removed_after_the_records_that_it_deletes() {
+fn compaction_removes_a_tombstone_one_pass_later_than_the_records_it_deletes() {
     let dir = tempfile::tempdir().unwrap();
     let (_storage, mut replica) = Replica::open(dir.path());
     replica.append(plain(&[("a", Some("1")), ("b", Some("1"))]));
@@ -252,7 +252,7 @@ fn compaction_keeps_a_marker_until_all_records_of_its_transaction_are_removed() 
 /// A replica that runs every pass, one that is restarted between its passes, and one that runs only
 /// the last pass.
 #[test]
-fn replicas_keep_the_same_records_whichever_passes_they_run() {
+fn replicas_end_with_the_same_records_even_if_one_skips_earlier_compactions() {
     for seed in 0..30 {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let mut replicas = dirs.each_ref().map(|dir| Some(Replica::open(dir.path())));

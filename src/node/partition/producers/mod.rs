@@ -131,10 +131,11 @@ impl Default for ProducerTable {
 }
 
 impl ProducerTable {
-    /// Checks the sequence of a batch before it is appended. `in_flight` has the keys of the batches
-    /// that are proposed but not applied yet, oldest first. Producers with ids below `forgotten` may
-    /// have written records that were deleted. Fails if the producer epoch is stale or the sequence
-    /// number is out of order.
+    /// Checks the sequence number of a batch before it is appended. Fails if the producer epoch is stale or the
+    /// sequence number is out of order.
+    ///
+    /// `in_flight` lists the batches that are proposed but not applied yet, oldest first. An unknown producer with an
+    /// id below `forgotten` need not start at sequence 0, because its earlier records may have been deleted.
     pub fn check<'a>(
         &self,
         key: &BatchKey,
@@ -184,8 +185,11 @@ impl ProducerTable {
         })
     }
 
-    /// Whether data loss can explain a sequence gap before the batch `key`. `loss` is the first lost offset. True if
-    /// the producer's last known batch is below `loss` and the producer has not already passed `key`.
+    /// Returns whether data loss can explain a gap in a producer's sequence numbers before the batch `key`. `loss` is
+    /// the first lost offset.
+    ///
+    /// That is the case if the producer's last known batch is below that offset, and the producer has not already
+    /// advanced past `key`.
     pub fn may_have_lost_batches(&self, key: &BatchKey, loss: i64) -> bool {
         self.by_id.get(&key.producer).is_some_and(|known| {
             let last = known.batches.back();
@@ -193,7 +197,8 @@ impl ProducerTable {
         })
     }
 
-    /// Whether the leader has to write its time to the log (a clock entry), so that idle producers expire.
+    /// Whether the leader should append its current time to the log. Replicas use these logged times to expire idle
+    /// producers.
     pub fn needs_time(&self, now_ms: i64) -> bool {
         let would_change = |producer: &ProducerEntry| {
             producer.idle_since == NO_TIME || producer.is_expired(now_ms)
@@ -202,7 +207,8 @@ impl ProducerTable {
             && self.by_id.values().any(would_change)
     }
 
-    /// Applies the leader's time from a clock entry: starts the idle time of producers, and removes expired ones.
+    /// Sets the table's clock to `now_ms`, a time that the leader wrote to the log, and removes expired producers.
+    /// Producers whose idle timer is not running count as idle from `now_ms`.
     pub fn set_time(&mut self, now_ms: i64) {
         self.time = now_ms;
         for producer in self.by_id.values_mut() {
@@ -233,7 +239,8 @@ impl ProducerTable {
         }
     }
 
-    /// Marks the producer as active after a batch without sequence numbers, which a group coordinator wrote for it.
+    /// Marks the batch's producer as active without tracking a sequence number. Used for batches that a group
+    /// coordinator writes on a producer's behalf, which have none.
     pub fn note_without_sequence(&mut self, header: &BatchHeader) {
         self.active(header.producer_id, header.producer_epoch);
     }
@@ -295,8 +302,10 @@ impl ProducerTable {
         self.transactions.encode(out);
     }
 
-    /// Appends to `out` the time at which each producer became idle. Tables from older versions lack these times;
-    /// there, idle time starts at the next [`Self::set_time`].
+    /// Appends to `out` the time at which each producer became idle.
+    ///
+    /// Older versions did not store these times. After a table without them is loaded, its producers count as idle from
+    /// the next call of [`Self::set_time`].
     pub fn encode_idle_times(&self, out: &mut BytesMut) {
         for producer in self.by_id.values() {
             out.put_i64(producer.idle_since);

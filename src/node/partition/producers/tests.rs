@@ -43,7 +43,7 @@ fn only_the_next_sequence_number_is_accepted_as_new() {
 }
 
 #[test]
-fn in_flight_batches_count_in_the_sequence_check() {
+fn the_next_expected_sequence_number_follows_the_batches_in_flight() {
     let producers = noted(&[(0, 4)]);
     let flying = [key(5, 9)];
     assert_eq!(
@@ -67,7 +67,7 @@ fn an_unknown_producer_must_start_at_sequence_0_unless_its_state_may_have_expire
 }
 
 #[test]
-fn a_sequence_gap_is_rejected_once_the_producer_has_an_applied_or_in_flight_batch() {
+fn a_sequence_gap_is_rejected_if_the_partition_has_seen_a_batch_from_that_producer() {
     let producers = noted(&[(50, 54)]);
     let check = |key, flying: &[BatchKey]| producers.check(&key, flying.iter(), 8);
     assert_eq!(check(key(50, 54), &[]), Ok(SequenceCheck::Duplicate(150)));
@@ -164,7 +164,7 @@ fn a_producer_that_writes_after_a_long_cluster_downtime_does_not_expire() {
 }
 
 #[test]
-fn the_leader_logs_its_time_at_most_hourly_and_only_if_producer_expiry_needs_it() {
+fn the_producer_table_requests_a_clock_update_only_if_producer_expiry_needs_one() {
     assert!(!ProducerTable::default().needs_time(DAY));
     let mut producers = noted(&[(0, 4)]);
     assert!(producers.needs_time(DAY));
@@ -175,7 +175,7 @@ fn the_leader_logs_its_time_at_most_hourly_and_only_if_producer_expiry_needs_it(
 }
 
 #[test]
-fn producers_stored_without_a_timestamp_age_from_the_next_clock_entry() {
+fn producers_loaded_without_a_timestamp_count_as_idle_from_the_next_time_update() {
     let mut out = BytesMut::new();
     // Three times and offsets, and 32 bytes for transactions.
     let added = size_of::<i64>() * 3 + 32;
@@ -209,7 +209,7 @@ fn the_producer_table_round_trips() {
 }
 
 #[test]
-fn only_the_first_batch_after_data_loss_may_skip_sequence_numbers() {
+fn only_a_producers_first_batch_after_a_partition_lost_data_may_skip_sequence_numbers() {
     let producers = noted(&[(0, 4), (5, 9)]);
     assert!(producers.may_have_lost_batches(&key(20, 20), 110));
     assert!(!producers.may_have_lost_batches(&key(20, 20), 105));

@@ -130,11 +130,11 @@ impl Proposer {
         }
     }
 
-    /// Waits for the next event: an entry is done, or a batch arrives and there is capacity for it.
-    /// Returns `None` when no more batches can arrive.
+    /// Waits until a proposed Raft entry commits or fails, or until a new batch arrives and there is capacity to
+    /// propose it. Returns `None` when no more batches can arrive.
     ///
-    /// If this replica may not append, there is always capacity, because the batches are rejected
-    /// at once.
+    /// If `permission` is `None`, this replica may not append. Batches are then returned regardless of capacity,
+    /// because they are rejected at once.
     pub async fn next(&mut self, permission: Option<AppendPermission>) -> Option<ProposerEvent> {
         let few = self.commits.len() < MAX_IN_FLIGHT || planted_bugs::takes_without_bound();
         let has_capacity = permission.is_none() || (few && !self.draining);

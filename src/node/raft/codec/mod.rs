@@ -29,8 +29,8 @@ pub fn encode_for(to: MemberId, request: &impl Serialize) -> Bytes {
     encode_with_data(to, request, &[])
 }
 
-/// Removes the member id from the front of a request. The functions that decode expect the rest.
-/// Fails if the request is shorter than 8 bytes.
+/// Removes and returns the member id at the front of a Raft request. Call this before decoding the rest. Fails if the
+/// request is shorter than 8 bytes.
 pub fn take_member(request: &mut Bytes) -> io::Result<MemberId> {
     Ok(MemberId(request.try_get_u64()?))
 }

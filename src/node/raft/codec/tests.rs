@@ -136,7 +136,7 @@ proptest! {
     }
 
     #[test]
-    fn invalid_bytes_are_rejected(bytes in prop_oneof![random_bytes(), damaged_bytes()]) {
+    fn random_or_damaged_raft_messages_either_fail_to_decode_or_round_trip(bytes in prop_oneof![random_bytes(), damaged_bytes()]) {
         read(&bytes, decode_append, append_body);
         read(&bytes, decode_snapshot, |(vote, meta, data)| snapshot_body(vote, meta, data));
         read::<AppendEntriesResponse<TypeConfig>>(&bytes, decode, encode);

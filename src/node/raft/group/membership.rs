@@ -37,7 +37,8 @@ pub struct ReplicaNodes {
 }
 
 impl ReplicaNodes {
-    /// Makes each of `replicas` a member, for a group that is never reassigned.
+    /// Creates the replica set of a Raft group that is never reassigned. Every node in `replicas` is a member from the
+    /// start.
     pub fn fixed(replicas: Vec<NodeId>) -> Self {
         Self {
             members: replicas
@@ -109,8 +110,8 @@ impl RaftGroup {
         Members::of(&metrics.borrow_watched().membership_config)
     }
 
-    /// Whether this replica is a voter according to its log. Entries for an earlier replica on this node
-    /// do not count.
+    /// Whether the membership in this replica's log lists it as a voter. A former replica on the same node has another
+    /// member id and does not count.
     pub fn is_voter(&self) -> bool {
         self.voter_on(self.me()) == Some(self.me)
     }
@@ -183,9 +184,10 @@ impl RaftGroup {
         tokio::time::timeout(RPC_TIMEOUT, waited).await.is_ok() && have_all()
     }
 
-    /// Changes the members, if they are still `members` and this node still leads in `term`. Returns after
-    /// the change is committed or has failed. The caller must not cancel this (see
-    /// [`RaftGroup::begin_call`]). Fails if either condition no longer holds or the group has stopped.
+    /// Applies `change` to the Raft membership and waits until it is committed. Fails if the current membership is not
+    /// `members`, this node no longer leads in `term`, or the group has stopped.
+    ///
+    /// The caller must not cancel this future (see [`RaftGroup::begin_call`]).
     pub async fn change_members(
         &self,
         members: &Members,

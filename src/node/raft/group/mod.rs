@@ -277,7 +277,8 @@ impl RaftGroup {
         })
     }
 
-    /// Proposes an entry in the background and ignores the result: a later leader proposes its own.
+    /// Proposes `data` as a Raft entry of `term` in a background task. Failures are ignored, so use this only for
+    /// entries that the next leader would propose again.
     pub fn propose_in_task(self: &Arc<Self>, data: Bytes, term: u64) {
         let group = Arc::clone(self);
         self.spawn(async move {
@@ -292,15 +293,15 @@ impl RaftGroup {
         });
     }
 
-    /// Begins a call into openraft that the caller may cancel by dropping its future. Returns
-    /// `None` once the group is shutting down.
+    /// Returns a guard to hold during any openraft call whose future may be dropped. Returns `None` once the group is
+    /// shutting down.
     ///
-    /// The guard prevents a panic in openraft. After the end of openraft's main task, the first
-    /// call joins that task; if this call is cancelled, the next one panics. So
-    /// [`RaftGroup::shutdown`] waits for all guards before it ends the task.
+    /// The guard prevents a panic in openraft. After openraft's main task has ended, the first call joins that task. If
+    /// that call is canceled, the next one panics. So [`RaftGroup::shutdown`] waits for all guards before it ends the
+    /// task.
     ///
-    /// Never hold the guard while waiting for a commit. After a topic is deleted, the followers may stop
-    /// first. The leader would then wait for ever, and its node would start and stop no other replica.
+    /// Never hold the guard while waiting for a commit. After a topic is deleted, the followers may stop first. The
+    /// leader would then wait forever, and its node could not start or stop any other replica.
     pub async fn begin_call(&self) -> Option<CallGuard<'_>> {
         let open = self.open.read().await;
         (*open == AcceptsCalls::Yes).then_some(CallGuard { _held: open })
@@ -313,7 +314,9 @@ impl RaftGroup {
         self.read_index_for(&guard).await
     }
 
-    /// [`RaftGroup::read_index`] for callers that already hold a guard. Taking a second guard can deadlock.
+    /// Confirms leadership and returns the Raft read index, like [`RaftGroup::read_index`]. Use it if you already hold
+    /// a `CallGuard`, because taking a second one can deadlock.
+    ///
     /// Fails with `NotLeader` if leadership is not confirmed, and with `Lost` on a timeout or shutdown.
     pub async fn read_index_for(&self, _guard: &CallGuard<'_>) -> Result<u64, WriteError> {
         let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
@@ -379,9 +382,10 @@ impl RaftGroup {
         }
     }
 
-    /// Removes the entries up to `upto`, which must be the end of a sealed segment. The state that
-    /// was stored when the segment was sealed becomes the snapshot that openraft needs before a
-    /// purge.
+    /// Removes the Raft log entries up to `upto`, which must be the last entry of a closed segment.
+    ///
+    /// openraft requires a snapshot before a purge. The state that was saved when the segment was closed serves as that
+    /// snapshot.
     pub async fn purge(&self, upto: LogPosition) {
         *self.next_snapshot.lock().expect("no holder panics") = Some(upto);
         drop(self.raft.trigger().snapshot().await);

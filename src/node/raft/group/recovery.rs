@@ -94,12 +94,12 @@ impl RaftGroup {
         }
     }
 
-    /// Lets this replica take part in its group again.
+    /// Lets this replica rejoin its Raft group after a possible loss of data. Fails if the replica is shutting down or
+    /// cannot store `term` or `end`.
     ///
-    /// `term` is the highest term that another voter has reported. This replica grants no more votes
-    /// in that term, because it may have granted one before its data was lost. `end` is the furthest
-    /// position at which its own log may have ended; `None` if nothing was lost. Fails if the replica
-    /// is shutting down or cannot store the term or `end`.
+    /// `term` is the highest term that another voter has reported. This replica grants no more votes in that term,
+    /// because it may have voted before the loss. `end` is the furthest position that its log may have reached before
+    /// the loss; `None` if nothing was lost.
     pub async fn recover(&self, term: u64, end: Option<LogPosition>) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;

@@ -123,7 +123,8 @@ impl AggregationRequest {
         truncated.map_err(|error| failed(&error))
     }
 
-    /// Merges the results of one index split into `all`. Fails if they exceed a limit or cannot be merged.
+    /// Merges the aggregation results of one index segment, `split`, into the running total `all`. Fails if they exceed
+    /// a limit or cannot be merged.
     pub fn join(
         &self,
         all: &mut Option<IntermediateAggregationResults>,
@@ -142,8 +143,8 @@ impl AggregationRequest {
             .map_err(|error| failed(&error))
     }
 
-    /// Adds to `kinds` the type of each requested field that has numbers or dates in a segment. Fails if a
-    /// column cannot be read.
+    /// Finds which of the aggregated fields hold numbers or dates in the index segment, and adds their types to
+    /// `kinds`. Fails if a column cannot be read.
     pub fn note_kinds(
         &self,
         segment: &SegmentReader,

@@ -54,8 +54,8 @@ impl TopHits {
         self.keep(doc);
     }
 
-    /// Adds a document that is sorted by its score only. Returns the score that later documents must exceed, or `None`
-    /// until enough documents are kept.
+    /// Adds a document as a candidate for the top hits of a search that sorts by score only. Returns the score that
+    /// later documents must exceed to qualify, or `None` until there are enough candidates.
     pub fn offer_scored(&mut self, doc: DocId, score: Score) -> Option<Score> {
         self.offered.clear();
         self.offered.push(Some(SortKeyReader::score(score)));
@@ -84,7 +84,7 @@ impl TopHits {
         self.is_sorted_out = self.kept.len() == self.top;
     }
 
-    /// The kept hits. Fails if a sort value cannot be read from its column.
+    /// Returns the best search hits collected so far. Fails if a hit's sort value cannot be read from the index.
     pub fn hits(mut self, sort: &[SortCriterion]) -> Result<Vec<Hit>, SearchError> {
         self.sort_out();
         let keys = &self.keys;

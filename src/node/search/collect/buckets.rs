@@ -34,7 +34,8 @@ const STEP: usize = size_of::<IntermediateHistogramBucketEntry>();
 /// Maximum bytes of the sketch (approximate counter) of a `cardinality` aggregation.
 const SKETCH: usize = 2 << 10;
 
-/// Returns a copy of the aggregations `asked`, with each `terms` bucket limit raised to what fits into `room` bytes.
+/// Returns a copy of the aggregation request `asked` with higher bucket limits. Each `terms` aggregation gets as many
+/// buckets as fit into its share of `room` bytes.
 pub fn widened(asked: &Value, room: usize) -> Value {
     let Value::Object(named) = asked else {
         return asked.clone();

@@ -47,7 +47,8 @@ impl QueryFastPath {
         }
     }
 
-    /// The number of hits in `segment`; `None` if they must be visited to be counted. Fails if the index is unreadable.
+    /// Counts the hits in `segment` without iterating over them. Returns `None` if the query does not allow that. Fails
+    /// if the index is unreadable.
     pub fn count(
         self,
         weight: &dyn Weight,
@@ -60,7 +61,7 @@ impl QueryFastPath {
         }
     }
 
-    /// Whether the query is a single term whose hits have different scores.
+    /// Whether the query searches for a single term and its hits can differ in relevance score.
     pub fn is_scored_term(self) -> bool {
         matches!(self, Self::Word | Self::Value)
     }

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_integers_and_keyed_buckets_are_sorted_by_key() {
+    fn aggregation_results_are_serialized_in_the_elasticsearch_format() {
         let asked = json!({
             "kinds": { "cardinality": { "field": "amount" } },
             "values": { "value_count": { "field": "amount" } },

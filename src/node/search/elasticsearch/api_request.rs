@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_content_type_echoes_a_supported_compatible_with_version() {
+    fn the_response_content_type_repeats_the_elasticsearch_version_of_the_accept_header() {
         let asked = "application/vnd.elasticsearch+json; compatible-with=8";
         let answered = accepted(&media(header::ACCEPT, asked)).unwrap();
         assert_eq!(

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_have_units() {
+    fn the_cat_api_formats_byte_sizes_with_units() {
         assert_eq!(bytes(0), "0b");
         assert_eq!(bytes(1536), "1.5kb");
         assert_eq!(bytes(3 << 30), "3.0gb");

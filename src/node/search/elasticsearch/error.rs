@@ -47,7 +47,7 @@ impl ErrorResponse {
         }
     }
 
-    /// A 400 error for a topic without search, which says how to enable it.
+    /// Builds the 400 error for a topic that does not have search enabled. The message says how to enable search.
     pub fn not_searchable(topic: &str) -> Self {
         let reason = format!(
             "topic [{topic}] is not searchable: create it with --config searchable.enabled=true, \

@@ -68,7 +68,8 @@ impl Failures {
         failures.any(|failure| matches!(failure, ShardFailure::Refused(_, SearchError::TimedOut)))
     }
 
-    /// The `_shards` object of a response.
+    /// Builds the `_shards` object of an Elasticsearch response: how many of `shards` succeeded, and which failed and
+    /// why.
     pub fn shards(&self, shards: &[Shard]) -> Value {
         let failed = self.by_shard.len();
         let mut summary = json!({
@@ -201,7 +202,8 @@ fn headers(headers: &[(String, Option<String>)]) -> Value {
     Value::Object(by_name)
 }
 
-/// Whether partitions should return the values of records: only if the request wants some of `_source`.
+/// Returns whether search hits must include the record values. They must if the request asks for all or part of
+/// `_source`.
 pub fn wanted_source(request: &SearchRequest) -> SourceInclusion {
     match request.source {
         SourceFilter::Nothing => SourceInclusion::Excluded,

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_parsed_as_header_and_body_pairs() {
+    fn an_msearch_request_is_parsed_as_pairs_of_a_header_line_and_a_body_line() {
         let body = b"{\"index\":\"a\"}\n{\"size\":1}\n\n{}\n";
         let pairs = pairs(body).unwrap();
         assert_eq!(pairs.len(), 2);

@@ -54,8 +54,9 @@ pub enum IndexedParts {
     Metadata,
 }
 
-/// Builds an index split of `plan.offsets` in an empty directory. Stops early at `plan.most` records or `FULL` bytes of
-/// memory. Fails if the log cannot be read or the index cannot be written.
+/// Indexes the records at `plan.offsets` into a new split (a part of the search index) in an empty directory. Stops
+/// early after `plan.most` records, or when it uses `FULL` bytes of memory. Fails if the log cannot be read or the
+/// index cannot be written.
 pub fn build(
     directory: impl Into<Box<dyn Directory>>,
     plan: SplitPlan,

@@ -115,8 +115,8 @@ pub fn full(partition: u32, record: &Record, kinds: &mut FieldTypes) -> IndexedR
     IndexedRecord { fields, doc }
 }
 
-/// Converts only the partition, offset and timestamp of a record. Used if the indexer panicked on
-/// the content of a record.
+/// Builds a search index entry with only the partition, offset and timestamp of a record. This is the fallback if the
+/// indexer panics on the record's content.
 pub fn bare(partition: u32, record: &Record) -> IndexedRecord {
     let mut fields = place(partition, record);
     let time = time(record.timestamp);

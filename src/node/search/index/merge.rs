@@ -20,7 +20,8 @@ pub fn in_memory(run: &[Arc<Split>]) -> Result<Split, IndexError> {
     Ok(Split::new_in_memory(index, content(run))?)
 }
 
-/// Merges adjacent index splits into one in `home`. Fails if a split cannot be read or written.
+/// Merges adjacent splits (parts of a partition's search index) into one new split in the directory `home`. Fails if a
+/// split cannot be read or written.
 pub fn to_disk(run: &[Arc<Split>], group: GroupId, home: &Path) -> Result<Split, IndexError> {
     let build_dir = create_build_dir(home, "join")?;
     drop(merged(run, SplitDirectory::open(&build_dir))?);

@@ -88,7 +88,8 @@ pub enum DiskState {
 }
 
 impl PartitionIndex {
-    /// Creates the index without reading the index splits in `home`.
+    /// Creates the search index of a partition, stored in the directory `home`. Existing index files are not loaded
+    /// yet.
     pub fn new(group: GroupId, log: GroupLog, aborted: AbortedTransactions, home: PathBuf) -> Self {
         Self {
             group,
@@ -126,12 +127,12 @@ impl PartitionIndex {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for the exclusive right to build splits of this partition.
+    /// Acquires the lock that lets only one task at a time build this partition's search index.
     pub async fn lock(&self) -> IndexingGuard {
         Arc::clone(&self.building).lock_owned().await
     }
 
-    /// Blocks the thread until it has the exclusive right to build splits of this partition.
+    /// Takes the lock for building this partition's search index segments. Blocks the thread until the lock is free.
     pub fn blocking_lock(&self) -> IndexingGuard {
         Arc::clone(&self.building).blocking_lock_owned()
     }
@@ -148,7 +149,8 @@ impl PartitionIndex {
         self.split_set().splits().to_vec()
     }
 
-    /// The first committed offset that is not indexed, or `below` if all records are indexed.
+    /// Returns the first offset in the log that is missing from the search index. Only offsets less than `below` are
+    /// examined; if none is missing, returns `below`.
     pub fn indexed_to(&self, below: i64) -> i64 {
         self.split_set().missing(self.log.log_start()..below).start
     }
@@ -159,8 +161,9 @@ impl PartitionIndex {
         u64::try_from(missing.end - missing.start).unwrap_or(0)
     }
 
-    /// Opens the index splits on disk on the first call, and again after a search could not read a
-    /// split. Each call deletes the splits below the log start.
+    /// Loads the index's splits (its parts on disk) that contain only offsets before `below`. Loading happens on the
+    /// first call, and again after a search could not read a split. Every call also deletes the splits before the log
+    /// start offset.
     pub fn prepare(&self, guard: &mut IndexingGuard, below: i64) {
         if self.is_suspect.swap(false, Ordering::Relaxed) {
             tracing::error!(group = %self.group, "a search could not read a split; checking all splits");
@@ -178,9 +181,11 @@ impl PartitionIndex {
         discard(&expired);
     }
 
-    /// Builds one split of unindexed records before offset `below`: on disk for a backlog of at least `CHUNK`,
-    /// otherwise in memory. Without a backlog, updates a split whose records were compacted. Returns `false` if there
-    /// was nothing to do. Fails if the log cannot be read or the split cannot be built.
+    /// Indexes the next unindexed records before offset `below` into a new split (a part of the index). The split is
+    /// built on disk if at least `CHUNK` records are waiting, and otherwise in memory. If all records are indexed,
+    /// updates one split that log compaction has made stale.
+    ///
+    /// Returns `false` if there was nothing to do. Fails if the log cannot be read or the split cannot be built.
     pub fn advance(&self, guard: &mut IndexingGuard, below: i64) -> Result<bool, IndexError> {
         self.prepare(guard, below);
         let missing = self.split_set().missing(self.log.log_start()..below);
@@ -272,8 +277,8 @@ impl PartitionIndex {
         Ok(Split::seal((&build_dir, &self.home), self.group, content)?)
     }
 
-    /// Indexes missing records before offset `below` for a search, until the deadline. Skips a backlog of `CHUNK` or
-    /// more records, and only logs errors.
+    /// Indexes the records before offset `below` that are not indexed yet, so that a search can find them. Stops at the
+    /// deadline `until`. A backlog of `CHUNK` or more records is left to the indexing thread. Errors are only logged.
     pub fn catch_up(&self, guard: &mut IndexingGuard, below: i64, until: Instant) {
         self.prepare(guard, below);
         // A longer backlog is left to the indexing thread, because the search would wait too long.
@@ -317,7 +322,7 @@ impl PartitionIndex {
         Ok(true)
     }
 
-    /// Drops the index splits that are only in memory. Their records count as not indexed again.
+    /// Discards the parts of the search index that are not on disk yet. Their records must be indexed again.
     pub fn drop_in_memory(&self) {
         self.split_set().drop_in_memory();
     }
@@ -341,7 +346,7 @@ impl PartitionIndex {
         }
     }
 
-    /// The value types by path, merged from all index splits.
+    /// Returns the type of each JSON field in this partition's search index, keyed by field path.
     pub fn mapping(&self) -> FieldTypes {
         let mut mapping = FieldTypes::new();
         for split in self.splits() {

@@ -113,15 +113,16 @@ pub enum SplitError {
 }
 
 impl Split {
-    /// Wraps an in-memory index as a split. Fails if tantivy cannot open the index or measure its size.
+    /// Creates a split (one piece of a partition's search index) from an in-memory tantivy index. Fails if tantivy
+    /// cannot open the index or measure its size.
     pub fn new_in_memory(index: Index, content: SplitMeta) -> tantivy::Result<Self> {
         let mut split = Self::over(index, content, None, 0)?;
         split.bytes = split.searcher.space_usage()?.total().get_bytes();
         Ok(split)
     }
 
-    /// Writes the manifest of the index split in `from`, and moves the split to `home`. Fails on an I/O
-    /// error, or if the moved split cannot be opened.
+    /// Finalizes a split (a part of the search index) that was built in the directory `from`: writes its manifest,
+    /// moves it into the directory `home`, and opens it. Fails on an I/O error, or if the moved split cannot be opened.
     pub fn seal(
         (from, home): (&Path, &Path),
         group: GroupId,
@@ -146,8 +147,8 @@ impl Split {
         Self::open(&to, manifest)
     }
 
-    /// Opens an index split on disk and verifies the checksums of its files. Fails if a file is missing or
-    /// damaged, or if the manifest is of another group or format.
+    /// Opens the split (one piece of a partition's search index) in the directory `home`, and verifies its checksums.
+    /// Fails if a file is missing or damaged, or if the split has another format or does not belong to `group`.
     pub fn open_sealed(home: &Path, group: GroupId) -> Result<Self, SplitError> {
         let manifest = read_manifest(home, group)?;
         let split = Self::open(home, manifest)?;
@@ -215,7 +216,8 @@ impl Split {
         (self.content.records > 0).then_some(&self.index)
     }
 
-    /// The searcher and its only segment; `None` if there are no records.
+    /// Returns the tantivy searcher of this part of the index, and the reader of its only segment. Returns `None` if it
+    /// has no records.
     pub fn segment(&self) -> Option<(&Searcher, &SegmentReader)> {
         let segment = self.searcher.segment_readers().first()?;
         (self.content.records > 0).then_some((&self.searcher, segment))

@@ -100,7 +100,8 @@ impl SplitSet {
         Some((run[..FACTOR].to_vec(), storage))
     }
 
-    /// The first group of adjacent index splits in memory. `None` if all are on disk.
+    /// Returns the first sequence of adjacent splits (parts of the search index) that are not yet written to disk.
+    /// Returns `None` if all splits are on disk.
     pub fn in_memory_run(&self) -> Option<Vec<Arc<Split>>> {
         self.runs(|a, b| a.is_sealed() == b.is_sealed())
             .find(|run| !run[0].is_sealed())
@@ -116,8 +117,8 @@ impl SplitSet {
             .chunk_by(move |a, b| a.content().end == b.content().first && alike(a, b))
     }
 
-    /// Replaces index splits with the split that was merged from them. Returns the splits to
-    /// delete: the old splits, or the new split if an old one was removed in the meantime.
+    /// Replaces the splits (parts of the search index) in `run` by `with`, the result of merging them. Returns the
+    /// splits to delete: normally `run`, but `with` if one of its sources was removed during the merge.
     pub fn replace(&mut self, run: &[Arc<Split>], with: Arc<Split>) -> Vec<Arc<Split>> {
         let is_one = |split: &Arc<Split>| run.iter().any(|old| Arc::ptr_eq(old, split));
         let present = self.splits.iter().filter(|split| is_one(split)).count();
@@ -138,8 +139,8 @@ fn size(split: &Arc<Split>) -> Option<(bool, u32)> {
     (records < LARGE).then_some((split.is_sealed(), if split.is_sealed() { 0 } else { size }))
 }
 
-/// Creates an empty directory in `home` to build a split in. Fails if that, or removing a leftover one,
-/// causes an I/O error.
+/// Creates an empty directory under `home` for building a split (an immutable part of a search index). Its name ends in
+/// `what`. Replaces a leftover directory of that name. Fails on an I/O error.
 pub fn create_build_dir(home: &Path, what: &str) -> io::Result<PathBuf> {
     let build_dir = home.join(format!("{SITE}-{what}"));
     split::remove(&build_dir)?;
@@ -147,8 +148,8 @@ pub fn create_build_dir(home: &Path, what: &str) -> io::Result<PathBuf> {
     Ok(build_dir)
 }
 
-/// Opens the valid index splits in a directory. Removes invalid and incomplete ones, which are then
-/// built again.
+/// Opens the splits (parts of a partition's search index) in the directory `home`. Deletes splits that are invalid,
+/// incomplete or rejected by `is_of_this_log`. Their records are indexed again later.
 pub fn read(
     home: &Path,
     group: GroupId,
@@ -194,7 +195,8 @@ fn drop_it(place: &Path, why: &dyn std::fmt::Display) {
     }
 }
 
-/// The entries of a search directory, which are all directories. Empty if it does not exist.
+/// Lists the paths in `home`, a search index directory that contains only subdirectories. Returns an empty list if
+/// `home` is missing or unreadable.
 pub fn subdirectories(home: &Path) -> Vec<PathBuf> {
     let entries = match fs::read_dir(home) {
         Ok(entries) => entries,

@@ -66,7 +66,8 @@ impl IndexedField {
         }
     }
 
-    /// The column for sorting and aggregations; `None` for the text of all fields.
+    /// Returns the name of the index column that is used to sort and aggregate by this field. The catch-all text field
+    /// has no column and returns `None`.
     pub fn column(&self) -> Option<String> {
         match self {
             Self::Text(place) if place.path.is_none() => None,
@@ -132,8 +133,8 @@ impl FieldPath {
         }
     }
 
-    /// The unescaped JSON path; `None` if the field has none. The index field `long` stores this path for each text
-    /// that is too long for a keyword column.
+    /// Returns the field's unescaped JSON path, or `None` if it has no path. Look this path up in the index field named
+    /// `long` to find documents whose value was too long to index as a keyword.
     pub fn long(&self) -> Option<String> {
         self.path.as_ref().map(|path| path.replace("\\\\", "\\"))
     }

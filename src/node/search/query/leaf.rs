@@ -244,7 +244,8 @@ pub fn first_past(segment: &SegmentReader, is_past: impl Fn(i64) -> bool) -> Res
     Ok(low)
 }
 
-/// A query for the records with a value between the bounds. Each bound holds both the field and the value.
+/// Builds a query for the records whose field value is between `lower` and `upper`. The tantivy `Term` in each bound
+/// names the field.
 pub fn column_range(lower: Bound<Term>, upper: Bound<Term>) -> Box<dyn Compiled> {
     Box::new(RangeQuery::new(lower, upper))
 }

@@ -107,7 +107,7 @@ pub fn text(value: &Scalar) -> String {
     }
 }
 
-/// Reads a value as an integer, for the offset, the partition and the timestamps of a record. Fails on a
+/// Converts a query value to an integer, to compare it with a record's offset, partition or timestamp. Fails on a
 /// fraction, a boolean, or text that is neither an integer nor a date.
 pub fn whole(value: &Scalar) -> Result<i64> {
     let invalid = || SearchError::Invalid(format!("{:?} is not a whole number", text(value)));

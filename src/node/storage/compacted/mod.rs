@@ -77,7 +77,8 @@ impl CompactionPlan {
     /// The length of [`Self::encode`].
     pub const BYTES: usize = TAG.len() + 4 * size_of::<i64>();
 
-    /// Encodes the plan as the payload of a log entry. Such an entry seals its segment.
+    /// Encodes the compaction plan as the payload of a Raft log entry. The log starts a new segment after such an
+    /// entry.
     pub fn encode(&self) -> Bytes {
         let fields = [
             self.upto,
@@ -88,7 +89,8 @@ impl CompactionPlan {
         Bytes::from([&TAG[..], &fields.map(i64::to_be_bytes).concat()].concat())
     }
 
-    /// The plan in the data of an entry. `None` if the entry has other data.
+    /// Decodes a compaction plan from the payload of a Raft log entry. Returns `None` if the payload is not a
+    /// compaction plan.
     pub fn decode(data: &[u8]) -> Option<Self> {
         let mut fields = data.strip_prefix(&TAG)?;
         let plan = Self {
@@ -125,9 +127,11 @@ impl LogView {
         replaced
     }
 
-    /// Removes and returns the compacted segments before `log_start`, and raises `tombstones_upto`. Keeps the last
-    /// compacted segment while the Raft log still has its offsets. Otherwise clients would read the uncompacted records
-    /// again.
+    /// Removes and returns the compacted segments before `log_start`. Also records that tombstones before the offset
+    /// `tombstones_upto` are gone.
+    ///
+    /// Keeps the last compacted segment while the Raft log still covers its offsets. Otherwise clients would read the
+    /// uncompacted records again.
     pub fn trim_compacted(&mut self, log_start: i64, tombstones_upto: i64) -> Vec<Segment> {
         self.tombstones_upto = self.tombstones_upto.max(tombstones_upto);
         let removed = self.trimmed(log_start);
@@ -164,7 +168,8 @@ impl GroupLog {
         };
     }
 
-    /// The size at which a segment is sealed: the topic's size `wanted`, capped at the storage's segment size.
+    /// Returns the size in bytes at which this log rolls a segment. That is `wanted`, the topic's segment size, capped
+    /// at the node-wide segment size.
     pub fn segment_bytes(&self, wanted: u64) -> u64 {
         wanted.min(self.shared().segment_bytes)
     }
@@ -176,7 +181,8 @@ impl GroupLog {
         (view.compacted_end(), view.tombstones_upto)
     }
 
-    /// A number that is higher after each compaction of these offsets; 0 before the first one.
+    /// Returns a version number for the range `offsets` that grows each time the range is compacted. It is 0 before the
+    /// first compaction.
     pub fn last_compaction(&self, offsets: &Range<i64>) -> u64 {
         let view = &self.inner.lock().view;
         let overlaps =
@@ -272,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_compacted_segment_is_kept_until_its_entries_are_purged() {
+    fn the_last_compacted_segment_is_kept_until_the_raft_log_is_purged_up_to_its_end() {
         let mut view = LogView::default();
         view.compact(segment(1, 0, 10));
         view.compact(segment(2, 10, 20));

@@ -12,8 +12,9 @@ use crate::node::storage::view::Segment;
 use crate::protocol::records::BatchHeader;
 
 impl Reader<'_> {
-    /// Adds compacted batches to `selected`, starting at offset `from`. Returns the offset at which the read continues
-    /// in the Raft log. Fails if a segment is damaged or cannot be read.
+    /// Reads record batches from the compacted segments into `selected`, starting at offset `from`. Returns the offset
+    /// at which the caller continues in the uncompacted part of the log. Fails if a segment is damaged or cannot be
+    /// read.
     pub fn compacted_batches(&self, from: i64, selected: &mut BatchCollector) -> io::Result<i64> {
         let (segments, end) = self.compacted(from..i64::MAX);
         let mut next = from;
@@ -35,9 +36,11 @@ impl Reader<'_> {
         Ok(next)
     }
 
-    /// Passes the headers of compacted batches in `offsets` to `is_last`, in order, until it returns true.
-    /// Skips blocks if `wanted` returns false for their largest timestamp. Returns the later part of
-    /// `offsets`, which is in Raft's log. Fails if a segment is damaged or cannot be read.
+    /// Scans the batch headers in the compacted part of `offsets`, in order, until `is_last` returns true for one.
+    /// Blocks of batches are skipped if `wanted` rejects their largest timestamp.
+    ///
+    /// Returns the uncompacted rest of `offsets`, which is in the Raft log. Fails if a segment is damaged or cannot be
+    /// read.
     pub fn scan_compacted(
         &self,
         offsets: &Range<i64>,

@@ -32,7 +32,7 @@ pub struct CompactedSegments {
 }
 
 impl CompactedSegments {
-    /// The changes that add these segments to a log.
+    /// Converts these compacted segments into the `LogChange` operations that add them to a log.
     pub fn changes(self) -> impl Iterator<Item = LogChange> {
         let trim = LogChange::TrimCompacted {
             log_start: 0,
@@ -54,8 +54,8 @@ pub struct CopiedFile {
 }
 
 impl CopiedFile {
-    /// Writes a piece, and syncs the file after the last one. Fails if the disk is out of space, or if the
-    /// write or the sync fails.
+    /// Writes a chunk received from another replica at byte `position`, and syncs the file after its last chunk. Fails
+    /// if the disk is out of space, or if the write or the sync fails.
     pub fn write(&self, piece: &[u8], position: u64) -> io::Result<()> {
         let (capacity, length) = (self.file.capacity(), piece.len() as u64);
         if length > capacity.above_reserve() {
@@ -141,8 +141,8 @@ impl GroupLog {
         Ok((copy, copied))
     }
 
-    /// Checks a complete copy, and keeps it for the next [`GroupLog::reset`]. Blocks. Fails if a segment is
-    /// damaged or the log was removed.
+    /// Verifies the compacted segments that were copied from another replica, and keeps them for the next
+    /// [`GroupLog::reset`] to install. Does blocking I/O. Fails if a segment is damaged or the log was removed.
     pub fn stage_copy(&self, copy: CompactedSegments) -> io::Result<()> {
         for segment in &copy.segments {
             check_segment(&self.shared().file_cache, self.inner.id, segment)?;
@@ -152,7 +152,8 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Deletes a copy that did not become part of the log. Blocks. Fails if a file cannot be deleted.
+    /// Deletes the compacted segments that were copied from another replica but did not become part of this log. Does
+    /// blocking I/O. Fails if a file cannot be deleted.
     pub fn discard_unused(&self, copy: &CompactedSegments) -> io::Result<()> {
         let mut visible = self.inner.lock();
         visible.staged = None;

@@ -44,8 +44,10 @@ struct OpenSegment {
 }
 
 impl<'a> CompactedWriter<'a> {
-    /// Creates a writer of compacted segments that start at offset `from`. `segment_bytes` is the topic's config:
-    /// retention removes whole segments, so larger ones would keep old records together with new ones.
+    /// Creates a writer of compacted segments that start at offset `from`.
+    ///
+    /// Pass the topic's `segment.bytes` as `segment_bytes`. Retention deletes only whole segments, so larger segments
+    /// would keep expired records for longer.
     pub fn new(log: &'a GroupLog, from: i64, segment_bytes: u64) -> Self {
         Self {
             segment_bytes: segment_bytes.max(MIN_BYTES),
@@ -81,9 +83,10 @@ impl<'a> CompactedWriter<'a> {
         Ok(())
     }
 
-    /// Writes the buffered batches and seals the last segment at offset `upto`. Records that the tombstones before
-    /// `tombstones_upto` are removed. Fails if a segment cannot be written, or if the log was reset or removed in the
-    /// meantime.
+    /// Finishes the compaction: writes the buffered batches and closes the last segment at offset `upto`. Also stores
+    /// `tombstones_upto`, the offset before which tombstones have been removed.
+    ///
+    /// Fails if a segment cannot be written, or if the log was reset or removed in the meantime.
     pub fn finish(mut self, upto: i64, tombstones_upto: i64) -> io::Result<()> {
         if upto > self.written_upto {
             self.write_block(upto)?;

@@ -38,7 +38,8 @@ pub struct Capacity {
 }
 
 impl Capacity {
-    /// Measures the space for the storage in `root`. Fails if its quota file is unreadable or invalid.
+    /// Creates a tracker of the free disk space for the storage directory `root`, and takes the first measurement.
+    /// Fails if the directory's quota file is unreadable or invalid.
     pub fn of(root: &Path) -> io::Result<Self> {
         let capacity = Self {
             root: root.to_owned(),
@@ -49,8 +50,8 @@ impl Capacity {
         Ok(capacity)
     }
 
-    /// Reads the quota. If there is one, also measures the size of the stored files. If the quota
-    /// is invalid, returns an error and keeps the previous one.
+    /// Recomputes the remaining disk space from the data directory's quota, if any, and the size of its files. If the
+    /// quota file is invalid, returns an error and keeps the previous quota.
     pub fn measure(&self) -> io::Result<()> {
         let left = match read_quota(&self.root)? {
             Some(quota) => quota.saturating_sub(stored(&self.root)),
@@ -61,7 +62,7 @@ impl Capacity {
         Ok(())
     }
 
-    /// Subtracts bytes that were written to segments from the free bytes under the quota.
+    /// Reduces the remaining disk quota by `bytes`, after a write to a segment file.
     pub fn wrote(&self, bytes: u64) {
         self.quota_left.fetch_sub(bytes as i64, Ordering::Relaxed);
         self.update();
@@ -74,7 +75,8 @@ impl Capacity {
         free.min(self.quota_left.load(Ordering::Relaxed))
     }
 
-    /// Like [`Capacity::left`], but without the space that is only for votes and metadata.
+    /// Returns the number of bytes that can still be written without using the space reserved for Raft votes and
+    /// metadata.
     pub fn above_reserve(&self) -> u64 {
         u64::try_from(self.left() - RESERVE).unwrap_or(0)
     }
@@ -133,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quota_changes_take_effect_at_runtime() {
+    fn a_changed_disk_quota_takes_effect_at_the_next_free_space_measurement() {
         let dir = tempfile::tempdir().unwrap();
         let quota = |bytes: i64| fs::write(dir.path().join(QUOTA), format!("{bytes}\n")).unwrap();
         let capacity = Capacity::of(dir.path()).unwrap();

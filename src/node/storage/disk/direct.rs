@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn direct_appends_of_any_size_are_contiguous() {
+    fn direct_io_appends_of_any_size_leave_no_gaps_in_the_file() {
         append_all(
             &[
                 1,

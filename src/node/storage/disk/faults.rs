@@ -41,7 +41,8 @@ mod disabled {
     pub struct Faults;
 
     impl Faults {
-        /// Returns no faults: normal builds do not read a plan.
+        /// Creates a disk fault injector that does nothing. Normal builds do not read a list of faults from the storage
+        /// directory.
         pub fn of_directory(_root: &std::path::Path) -> Self {
             Self
         }
@@ -116,8 +117,8 @@ mod planted {
     }
 
     impl Faults {
-        /// Reads the plan from the file `faults` in a storage directory. Invalid lines are skipped.
-        /// Without the file there are no faults.
+        /// Reads the disk faults to inject from the file `faults` in the storage directory `root`. Invalid lines are
+        /// skipped. If the file is missing, no faults are injected.
         pub fn of_directory(root: &Path) -> Self {
             let text = std::fs::read_to_string(root.join("faults")).unwrap_or_default();
             Self::planned(FaultPlan::parse(&text))
@@ -131,7 +132,8 @@ mod planted {
             }
         }
 
-        /// Called before each operation. Delays it or makes it fail, as planned.
+        /// Injects the delay or I/O error that a test has configured for the disk operation `what` on `path`. Call this
+        /// before each disk operation.
         pub fn before(&self, what: DiskOperation, path: &str) -> io::Result<()> {
             if what == DiskOperation::Read && !path.starts_with("groups/") {
                 return Ok(());
@@ -159,7 +161,7 @@ mod planted {
             Ok(())
         }
 
-        /// Whether to skip the sync of this file.
+        /// Whether an injected disk fault suppresses fsync for the file at `path`.
         pub fn skips_sync(&self, path: &str) -> bool {
             let class = if path.starts_with("wal/") {
                 SyncKind::Wal
@@ -174,7 +176,7 @@ mod planted {
             self.plan.forget == Some(class)
         }
 
-        /// Whether to skip syncs of directories.
+        /// Whether an injected disk fault suppresses fsync for directories.
         pub fn skips_directory_syncs(&self) -> bool {
             self.plan.forget == Some(SyncKind::Directories)
         }

@@ -84,8 +84,8 @@ impl Ledger {
         }))
     }
 
-    /// Adds an existing file, unless the ledger already has it. Its content counts as synced. Fails if the ledger
-    /// cannot be written.
+    /// Starts tracking an existing file for power loss simulation, and treats its `length` bytes as synced. Does
+    /// nothing if the file is already tracked. Fails if the ledger file cannot be written.
     pub fn opened(&self, path: &str, length: u64) -> io::Result<()> {
         let mut inner = self.inner();
         if inner.by_path.contains_key(path) {
@@ -94,7 +94,8 @@ impl Ledger {
         inner.put(FileSyncState::new(path, NameState::Synced, length))
     }
 
-    /// Records a new file, whose name is not durable yet. Fails if the ledger cannot be written.
+    /// Records that the file `path` was created and that its directory entry is not synced yet. Fails if this record
+    /// cannot be written.
     pub fn created(&self, path: &str) -> io::Result<()> {
         self.inner()
             .put(FileSyncState::new(path, NameState::Created, 0))
@@ -145,8 +146,8 @@ impl Ledger {
         inner.put(slot)
     }
 
-    /// Records a removal that is not durable yet. Call this before the removal: it backs up a fully synced file, so
-    /// that a simulated power loss can restore it. Fails on an I/O error.
+    /// Records that the file `path` is about to be deleted. A fully synced file is backed up, so that a simulated power
+    /// loss can undo the deletion. Fails on an I/O error.
     pub fn removing(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let Some(slot) = inner.take(path)? else {
@@ -337,7 +338,8 @@ impl FileSyncState {
     }
 }
 
-/// Decodes a ledger file into the sync state of one file per slot. A free slot is `None`.
+/// Decodes the ledger, a file that tracks unsynced writes so that tests can simulate a power loss. Each slot of the
+/// ledger describes one tracked file; a free slot yields `None`.
 pub fn read_slots(bytes: &[u8]) -> Vec<Option<FileSyncState>> {
     bytes.chunks(SLOT).map(FileSyncState::from_bytes).collect()
 }
@@ -347,7 +349,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ledger_slot_encoding_round_trips() {
+    fn the_sync_state_of_a_file_round_trips_through_its_encoding() {
         let slot = FileSyncState {
             path: "wal/wal-0000000000000002.log".to_owned(),
             name: NameState::RenamedFrom("wal/wal-0000000000000001.log".to_owned()),

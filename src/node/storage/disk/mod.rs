@@ -57,7 +57,8 @@ pub struct DiskFile {
 }
 
 impl Disk {
-    /// Opens the existing storage directory `root`. Fails if the quota is invalid or the ledger cannot be read.
+    /// Opens the existing storage directory `root`. Fails if its disk quota is invalid, or if the file that tracks
+    /// unsynced writes for simulated power losses cannot be read.
     pub fn open(root: &Path, faults: Faults) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),
@@ -111,7 +112,7 @@ impl Disk {
         self.full(path).exists()
     }
 
-    /// Returns `<path>.bad-<n>` with the first unused n.
+    /// Returns an unused name under which to set a damaged file aside: `<path>.bad-<n>`, with the lowest free n.
     pub fn unused_bad_name(&self, path: &str) -> String {
         let names = (1_u64..).map(|n| format!("{path}.bad-{n}"));
         let mut free = names.filter(|name| !self.exists(name));
@@ -184,7 +185,8 @@ impl Disk {
         tolerate_missing(self.named("link", from, link))
     }
 
-    /// Makes the names in a directory durable. Fails if it is missing, or on an I/O error.
+    /// Fsyncs the directory `path`, so that file creations, renames and deletions in it are durable. Fails if it is
+    /// missing, or on an I/O error.
     pub fn sync_dir(&self, path: &str) -> io::Result<()> {
         self.faults.before(DiskOperation::Sync, path)?;
         if self.faults.skips_directory_syncs() {

@@ -22,8 +22,8 @@ use super::ledger::{self, FileSyncState, NameState, UNDO};
 /// The file that requests a power loss. Its content is the seed.
 const REQUEST_FILE: &str = "power-cut";
 
-/// Simulates a power loss if `root` has a file `power-cut`. Fails if that file has no valid seed,
-/// or if there is no ledger, because it is then unknown what was synced.
+/// Simulates a power loss in the directory `root` if a file named `power-cut` there requests it. Fails if that file
+/// holds no valid random seed, or if the ledger file, which tracks unsynced writes, is missing.
 pub fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
     let request = root.join(REQUEST_FILE);
     let seed = match fs::read_to_string(&request) {
@@ -44,10 +44,10 @@ pub fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
     fs::remove_file(request)
 }
 
-/// Discards a random part of the unsynced writes and directory changes in `root`.
+/// Simulates a power loss: discards a random part of the unsynced writes and directory changes in `root`.
 ///
-/// Does nothing without a ledger. Afterwards the ledger is empty, because all remaining data counts as synced. Fails if
-/// the ledger or a file in it cannot be read or changed.
+/// A ledger file tracks those changes, and is emptied afterward. Does nothing if there is no ledger. Fails if the
+/// ledger or a tracked file cannot be read or changed.
 pub fn simulate_power_loss(root: &Path, seed: u64) -> io::Result<()> {
     let ledger = root.join(ledger::NAME);
     if !ledger.exists() {

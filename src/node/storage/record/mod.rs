@@ -144,7 +144,8 @@ pub const UNSYNCED: u16 = 1;
 const HAS_VALUE: u16 = 2;
 
 impl WalRecordHeader {
-    /// Appends the encoded header to `into`. Its checksum is valid only in file `file`.
+    /// Appends the encoded header to `into`. The checksum covers the WAL file number `file`, so the header is invalid
+    /// in any other file.
     pub fn encode(&self, file: u64, into: &mut Vec<u8>) {
         let start = into.len();
         into.extend([0; 4]);
@@ -165,7 +166,8 @@ impl WalRecordHeader {
         into[start..start + 4].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// Decodes the header at the start of `bytes`. `None` if there is no valid header of this file.
+    /// Decodes the record header at the start of `bytes`, or returns `None` if it is invalid. `file` is the number of
+    /// the WAL file. The checksum covers that number, so a header written for another file is invalid.
     pub fn decode(file: u64, bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..HEADER)?;
         let kind = bytes[44];
@@ -297,8 +299,8 @@ impl WalRecord {
         }
     }
 
-    /// Builds a record from its header and payload. `None` for the header of a batch and for
-    /// unknown types.
+    /// Decodes a write-ahead log record from its header and payload. Returns `None` if the type is unknown, or if the
+    /// header describes a batch of records instead of a single one.
     pub fn from_header(header: &WalRecordHeader, payload: Bytes) -> Option<Self> {
         let change = match header.kind {
             CREATE if header.detail == 0 => LogChange::Create(LogKind::Records),
@@ -452,7 +454,8 @@ impl EntryKind {
         }
     }
 
-    /// How many of the payload's bytes are stored in the segment.
+    /// Returns the number of bytes that an entry with `payload` bytes takes in the segment's data file. Blank and
+    /// membership entries take none.
     pub fn data_len(self, payload: u64) -> u64 {
         match self {
             Self::Data | Self::Control | Self::Seal => payload,

@@ -70,7 +70,7 @@ fn every_log_change_round_trips_through_a_wal_record() {
 }
 
 #[test]
-fn a_header_of_another_file_or_with_a_flipped_bit_is_rejected() {
+fn a_wal_record_header_fails_to_decode_with_a_wrong_file_number_or_a_flipped_bit() {
     let mut bytes = Vec::new();
     WalRecordHeader {
         kind: BATCH,

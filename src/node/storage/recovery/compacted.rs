@@ -20,8 +20,10 @@ use crate::node::storage::{DamagedLog, GroupId, KeptRecords, StoredMembers, Vote
 use crate::protocol::records::{BatchBuilder, emptied, patch};
 
 impl Recovery {
-    /// Repairs logs with damaged compacted segments: undoes the compaction if possible, drops the damaged blocks on a
-    /// sole voter, and otherwise resets the log. Fails on an I/O error.
+    /// Repairs each log that has a damaged compacted segment. Fails on an I/O error.
+    ///
+    /// If the original entries still exist, the compaction is undone. If not, the log is reset, unless `voter_check`
+    /// shows that this node is the only Raft voter. In that case, only the damaged blocks are dropped.
     pub fn repair_compacted(
         &mut self,
         snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,
@@ -66,8 +68,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Purges damaged entries that compaction has replaced. Returns whether the log is valid now. Fails on an I/O
-    /// error.
+    /// Tries to repair a log by purging damaged segments that already have a compacted replacement. Returns true if
+    /// segments were purged and the rest of the log is intact. Fails on an I/O error.
     pub fn purge_damaged(&mut self, id: GroupId) -> io::Result<bool> {
         let view = &self.segment_writer.groups[&id].view;
         let Some(compacted) = view.compacted.last() else {

@@ -12,7 +12,8 @@ use crate::node::storage::view::LogView;
 use crate::node::storage::{DamagedLog, GroupId, KeptRecords, Lost};
 
 impl Recovery {
-    /// Replaces a log's damaged segments by their copies. Returns whether the log is valid now. Fails on an I/O error.
+    /// Restores a log's damaged segments from their backup copies on the local disk. Returns whether all segments are
+    /// now intact. Fails on an I/O error.
     pub fn restore(&mut self, id: GroupId) -> io::Result<bool> {
         let view = &self.segment_writer.groups[&id].view;
         let directory = directory(id);
@@ -63,7 +64,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Marks a log as one that may have lost entries. Later records of it are not replayed.
+    /// Marks the log of the Raft group `id` as possibly missing entries; `what` describes the damage. Recovery then
+    /// skips the remaining WAL records of that log.
     pub fn fail(&mut self, id: GroupId, what: String) {
         let written = self.segment_writer.groups.remove(&id);
         self.failed.entry(id).or_insert_with(|| {
@@ -78,7 +80,8 @@ impl Recovery {
         });
     }
 
-    /// Applies the vote, create and remove records of logs that are marked as damaged. Skips all other changes.
+    /// Replays WAL records for the Raft logs that are marked as damaged. Only votes and the creation or removal of a
+    /// log are applied; all other changes are skipped.
     pub fn note(&mut self, records: &[WalRecord]) {
         for record in records {
             let Some(failed) = self.failed.get_mut(&record.group) else {
@@ -96,8 +99,8 @@ impl Recovery {
         }
     }
 
-    /// Keeps the valid entries of a damaged log, and reports that it may have lost the later ones. Fails if the log has
-    /// no valid entry and its directory cannot be renamed.
+    /// Recovers a damaged log by keeping the entries before the damage, and reports that later entries may be lost. A
+    /// log without valid entries is reset instead, which fails if its directory cannot be renamed.
     pub fn keep_valid_part(&mut self, id: GroupId, failed: FailedLog) -> io::Result<()> {
         let FailedLog {
             what,
@@ -122,8 +125,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Renames a log's directory to `<group>.bad-<n>`, starts an empty log with the same vote, and reports the damage
-    /// `what`. Fails if the rename fails.
+    /// Replaces a damaged log with an empty one that keeps the Raft vote. The old directory is renamed to
+    /// `<group>.bad-<n>`, and `what` is reported as the description of the damage. Fails if the rename fails.
     pub fn reset_damaged(&mut self, id: GroupId, what: &str) -> io::Result<()> {
         let directory = directory(id);
         let bad = self.disk.unused_bad_name(&directory);

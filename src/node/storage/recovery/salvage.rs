@@ -38,8 +38,9 @@ pub struct WalEnd {
 }
 
 impl Recovery {
-    /// Decides whether the log ends with an incomplete write or with damage. Returns the position where the write-ahead
-    /// log continues. Fails on an I/O error.
+    /// Decides whether the valid part of the write-ahead log ends because of an interrupted write or because of
+    /// corruption. After corruption, salvages what it can. Returns the position at which writing resumes. Fails on an
+    /// I/O error.
     pub fn classify_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
         let found = self.reader.headers_after(end.wal_position, newest)?;

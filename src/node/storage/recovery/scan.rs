@@ -110,8 +110,8 @@ impl WalReader {
         }))
     }
 
-    /// Finds all record headers after `wal_position`, in order, up to batch number `newest`. Fails if a WAL file cannot
-    /// be read.
+    /// Scans the write-ahead log after `wal_position` and returns the record headers in order. Ignores write batches
+    /// with a sequence number above `newest`. Fails if a file cannot be read.
     pub fn headers_after(
         &mut self,
         wal_position: WalPosition,

@@ -247,8 +247,8 @@ pub struct SyncEvidence {
     pub number: u64,
 }
 
-/// Finds a group's highest segment number and the newest WAL batch known to be synced. Reads the batch numbers from the
-/// last row of each index file. Fails on an I/O error.
+/// Scans a Raft group's segment files during recovery. Returns the highest segment number, and the number of the newest
+/// WAL batch that the index files show as synced. Fails on an I/O error.
 pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
     let directory = directory(id);
     let mut evidence = SyncEvidence::default();

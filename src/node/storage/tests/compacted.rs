@@ -175,7 +175,7 @@ fn damage_compacted(dir: &Path, file: fn(&Segment) -> String) {
 }
 
 #[test]
-fn a_sole_replica_loses_only_the_damaged_block() {
+fn recovery_of_an_unreplicated_log_drops_only_the_damaged_block_of_a_segment() {
     for file in [Segment::data_file, Segment::row_file] {
         let dir = tempfile::tempdir().unwrap();
         damage_compacted(dir.path(), file);
@@ -212,7 +212,7 @@ fn a_sole_replica_loses_only_the_damaged_block() {
 }
 
 #[test]
-fn a_replicated_log_is_reset_if_a_compacted_segment_is_damaged() {
+fn recovery_empties_a_replicated_log_that_has_a_damaged_compacted_segment() {
     let dir = tempfile::tempdir().unwrap();
     damage_compacted(dir.path(), Segment::data_file);
     let (storage, damage) = Storage::open(dir.path(), OPTIONS).unwrap();
@@ -223,7 +223,7 @@ fn a_replicated_log_is_reset_if_a_compacted_segment_is_damaged() {
 }
 
 #[test]
-fn damage_is_repaired_while_both_compacted_and_original_segments_exist() {
+fn recovery_repairs_a_damaged_segment_if_its_compacted_or_original_version_is_intact() {
     for (is_compacted, wanted) in [(true, expected(0, 200)), (false, expected(156, 200))] {
         let dir = tempfile::tempdir().unwrap();
         let storage = open(dir.path());
@@ -258,7 +258,7 @@ fn damage_is_repaired_while_both_compacted_and_original_segments_exist() {
 }
 
 #[test]
-fn a_compacted_log_without_its_directory_is_reset() {
+fn recovery_resets_a_compacted_log_to_empty_if_its_directory_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     damage_compacted(dir.path(), Segment::data_file);
     fs::remove_dir_all(dir.path().join(group::directory(group_id(0)))).unwrap();
@@ -268,7 +268,7 @@ fn a_compacted_log_without_its_directory_is_reset() {
 }
 
 #[test]
-fn a_follower_gets_the_leaders_segments_with_a_snapshot() {
+fn a_follower_installs_the_leaders_compacted_segments_along_with_a_snapshot() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let storages = dirs.each_ref().map(|dir| open(dir.path()));
     let (leader, follower) = (records(&storages[0], 0), records(&storages[1], 0));
@@ -345,7 +345,7 @@ fn lose_power(seed: u64) -> Result<(), String> {
 }
 
 #[test]
-fn a_power_loss_loses_no_record_that_compaction_keeps() {
+fn records_retained_by_compaction_survive_a_power_loss() {
     for seed in 0..100 {
         assert_eq!(lose_power(seed), Ok(()), "seed {seed}");
     }

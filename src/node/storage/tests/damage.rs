@@ -163,7 +163,7 @@ fn a_truncated_or_missing_segment_marks_its_log_as_damaged() {
 }
 
 #[test]
-fn a_damaged_log_keeps_its_vote_and_is_repaired_once_lost_entries_are_appended_again() {
+fn a_damaged_log_counts_as_repaired_once_its_lost_entries_are_appended_again() {
     let old = old(Ended::Killed, 100);
     let entries = &old.models[1].entries;
     flip(&old.files(1, ".log")[0], 5);
@@ -193,7 +193,7 @@ fn a_damaged_log_keeps_its_vote_and_is_repaired_once_lost_entries_are_appended_a
 }
 
 #[test]
-fn an_idle_log_that_lost_no_entries_is_marked_repaired_immediately() {
+fn a_log_flagged_for_possible_data_loss_is_unflagged_once_it_is_known_to_be_complete() {
     let old = old(Ended::Killed, 12);
     let wal = old.path("wal/wal-0000000000000001.log");
     let bytes = fs::read(&wal).unwrap();
@@ -301,7 +301,7 @@ fn a_flipped_bit_anywhere_in_a_wal_record_is_detected() {
 }
 
 #[test]
-fn an_index_row_distinguishes_a_corrupt_last_wal_batch_from_a_torn_tail() {
+fn recovery_treats_a_bad_last_wal_batch_as_corrupt_not_torn_if_it_was_already_indexed() {
     let old = old(Ended::Killed, 12);
     let (storage, _) = old.reopen();
     append(&records(&storage, 2), vec![data(1, 12, 1)]);
@@ -365,7 +365,7 @@ fn a_damaged_checkpoint_is_recovered_from_a_complete_wal() {
 
 /// If it were kept, recovery without a checkpoint would replay only this file.
 #[test]
-fn the_first_write_ahead_log_file_is_not_kept_for_recycling() {
+fn the_first_wal_file_is_deleted_instead_of_reused_once_a_checkpoint_passes_it() {
     for entries in (50..500).step_by(50) {
         let old = old(Ended::Closed, entries);
         let checkpoint = fs::read(old.path("checkpoint")).unwrap();
@@ -376,7 +376,7 @@ fn the_first_write_ahead_log_file_is_not_kept_for_recycling() {
 }
 
 #[test]
-fn a_corrupt_snapshot_damages_a_log_only_if_entries_were_purged() {
+fn a_corrupt_snapshot_loses_data_only_if_the_entries_that_it_covers_were_purged() {
     let dir = ram_dir();
     let storage = open(dir.path());
     let (kept, purged) = (records(&storage, 0), records(&storage, 1));

@@ -39,7 +39,7 @@ fn entries_are_read_back_with_their_assigned_offsets_and_epochs() {
 }
 
 #[test]
-fn a_kill_loses_nothing_that_was_acknowledged() {
+fn acked_log_entries_survive_an_unclean_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let mut expected = Vec::new();
     for life in 0..5_u64 {
@@ -269,7 +269,7 @@ fn append_rejects_index_gaps_older_terms_and_invalid_batches() {
 }
 
 #[test]
-fn an_opaque_log_stores_payloads_that_are_not_record_batches() {
+fn the_metadata_log_stores_payloads_that_are_not_record_batches() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();

@@ -98,7 +98,7 @@ fn acknowledged_writes_survive_a_hundred_power_losses() {
 
 /// Checks that the power loss test can fail.
 #[test]
-fn the_power_loss_test_detects_each_skipped_sync() {
+fn the_power_loss_simulation_fails_if_the_storage_omits_any_kind_of_fsync() {
     use SyncKind::{Directories, Segments, States, Wal};
     for forgotten in [Wal, Segments, States, Directories] {
         let noticed =

@@ -6,7 +6,7 @@ use std::fs;
 use super::*;
 
 #[test]
-fn retention_drops_whole_segments_that_have_a_snapshot() {
+fn retention_deletes_only_whole_segments_that_a_snapshot_covers() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -70,7 +70,7 @@ fn retention_drops_whole_segments_that_have_a_snapshot() {
 }
 
 #[test]
-fn a_reset_log_continues_after_its_snapshot() {
+fn a_log_that_was_reset_to_a_snapshot_appends_from_the_snapshots_position() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -179,7 +179,7 @@ fn a_snapshot_is_verified_when_it_is_read() {
 }
 
 #[test]
-fn a_purged_log_without_its_snapshot_is_reset() {
+fn recovery_empties_a_log_if_the_snapshot_that_covers_its_purged_entries_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -204,7 +204,7 @@ fn a_purged_log_without_its_snapshot_is_reset() {
 }
 
 #[test]
-fn log_start_entries_are_hidden_from_consumers() {
+fn consumer_reads_skip_the_raft_entries_that_move_the_log_start_offset() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -249,7 +249,7 @@ fn segments_before_the_log_start_are_purged() {
 }
 
 #[test]
-fn a_segment_without_timestamps_ages_from_a_broker_assigned_time() {
+fn retention_uses_the_broker_clock_for_a_segment_without_record_timestamps() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);

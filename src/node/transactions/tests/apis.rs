@@ -152,7 +152,7 @@ fn ending(producer: Producer) -> EndTxnRequest {
 }
 
 #[tokio::test]
-async fn a_transaction_is_committed_at_every_version() {
+async fn end_txn_commits_a_transaction_at_every_api_version() {
     for version in versions(ApiKey::EndTxn) {
         let shard = leading();
         let producer = session(&shard).await;
@@ -206,7 +206,7 @@ async fn pending_markers_are_resent_after_a_brief_loss_of_leadership() {
 }
 
 #[tokio::test]
-async fn fenced_producers_get_the_error_code_of_their_api_version() {
+async fn a_fenced_producer_gets_invalid_producer_epoch_before_v2_and_producer_fenced_from_v2() {
     let shard = leading();
     let old = session(&shard).await;
     session(&shard).await;
@@ -219,7 +219,7 @@ async fn fenced_producers_get_the_error_code_of_their_api_version() {
 }
 
 #[tokio::test]
-async fn all_partitions_are_added_or_none() {
+async fn add_partitions_to_txn_adds_no_partition_if_one_is_unknown() {
     let shard = leading();
     let producer = session(&shard).await;
     let added = add(&shard, 3, partitions(producer, &[0, 2, -1])).await;
@@ -231,7 +231,7 @@ async fn all_partitions_are_added_or_none() {
 }
 
 #[test]
-fn first_error_skips_operation_not_attempted_and_returns_the_unknown_partition_error() {
+fn the_overall_error_of_add_partitions_to_txn_ignores_operation_not_attempted() {
     let codes = [0, 55, 3]
         .map(|code| AddPartitionsToTxnPartitionResult::default().with_partition_error_code(code));
     let topic = AddPartitionsToTxnTopicResult::default().with_results_by_partition(codes.to_vec());

@@ -113,7 +113,7 @@ fn init_producer_id_aborts_the_open_transaction_and_fences_the_old_producer() {
 }
 
 #[test]
-fn reinitializing_a_producer_aborts_its_open_transaction_and_lets_it_continue() {
+fn a_producer_that_reinitializes_aborts_its_open_transaction_and_gets_a_higher_epoch() {
     let mut bench = Bench::new();
     let before = bench.session();
     bench.add(before, 0).unwrap();
@@ -180,7 +180,7 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
 }
 
 #[test]
-fn a_producer_with_its_last_epoch_can_be_fenced() {
+fn the_coordinator_can_fence_a_producer_that_has_reached_the_maximum_epoch() {
     let mut bench = Bench::new();
     let last = exhaust(&mut bench);
     bench.add(last, 0).unwrap();
@@ -314,7 +314,7 @@ fn a_coordinator_retries_a_failed_commit_write_and_does_not_abort() {
 }
 
 #[test]
-fn a_retried_transactional_id_expiration_does_not_remove_the_next_producer() {
+fn retrying_the_expiration_of_a_transactional_id_spares_a_producer_that_reuses_the_id() {
     let mut bench = Bench::new();
     bench.session();
     bench.advance(limits::ID_EXPIRATION);
@@ -330,7 +330,7 @@ fn a_retried_transactional_id_expiration_does_not_remove_the_next_producer() {
 
 /// A marker task may still run when its coordinator has been replaced on the same node.
 #[test]
-fn a_late_marker_task_does_not_complete_the_next_transaction() {
+fn a_late_result_of_earlier_commit_marker_writes_does_not_complete_the_next_transaction() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 0).unwrap();
@@ -346,7 +346,7 @@ fn a_late_marker_task_does_not_complete_the_next_transaction() {
 }
 
 #[test]
-fn a_producer_stays_fenced_after_its_successor_aborts_without_an_epoch_bump() {
+fn an_old_producer_stays_fenced_after_the_new_one_aborts_without_bumping_its_epoch() {
     let mut bench = Bench::new();
     let zombie = bench.session();
     bench.add(zombie, 0).unwrap();
@@ -362,7 +362,7 @@ fn a_producer_stays_fenced_after_its_successor_aborts_without_an_epoch_bump() {
 }
 
 #[test]
-fn a_producer_waits_for_the_markers_of_its_last_transaction() {
+fn a_producer_cannot_start_a_transaction_until_the_markers_of_its_last_one_are_written() {
     let busy = ResponseError::ConcurrentTransactions;
     for start in [Bench::session, exhaust] {
         let mut bench = Bench::new();
@@ -399,7 +399,7 @@ fn a_new_coordinator_writes_the_missing_markers() {
 }
 
 #[test]
-fn after_log_loss_a_coordinator_completes_the_commit_and_drops_the_transactional_id() {
+fn a_coordinator_that_lost_log_records_still_completes_a_prepared_commit() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 3).unwrap();

@@ -47,8 +47,8 @@ pub fn check_request(key: ApiKey, version: i16, frame: &[u8]) -> Result<usize, F
     Ok(walker.left())
 }
 
-/// Checks a response (without its length field) of a supported API and version. Fails as [`check_request`]
-/// does, and on trailing bytes.
+/// Validates a response frame (without its length field) against the schema of a supported API and version. Fails if
+/// the frame is malformed, exceeds the limit on elements, or has trailing bytes.
 pub fn check_response(key: ApiKey, version: i16, frame: &[u8]) -> Result<(), FrameError> {
     let mut walker = FrameChecker::new(version, frame, MAX_RESPONSE_ELEMENTS);
     walker.skip(RESPONSE_PREFIX)?;

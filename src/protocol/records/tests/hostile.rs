@@ -103,7 +103,7 @@ fn a_record_count_too_large_for_the_batch_is_rejected_before_allocation() {
 }
 
 #[test]
-fn multiple_batches_and_oversized_batches_are_rejected() {
+fn append_validation_rejects_more_than_one_batch_or_an_oversized_batch() {
     let one = golden::bytes(golden::NONE);
     let two: Bytes = [&one[..], &one[..]].concat().into();
     assert_eq!(refusal(&two), ResponseError::InvalidRecord);
@@ -220,7 +220,7 @@ fn malformed_records_are_rejected() {
 }
 
 #[test]
-fn offsets_with_gaps_are_read_but_not_accepted_from_a_producer() {
+fn produce_validation_rejects_a_decodable_batch_with_non_consecutive_offsets() {
     let gap = around(
         Compression::None,
         2,
@@ -247,7 +247,7 @@ proptest! {
     }
 
     #[test]
-    fn no_mutation_of_a_golden_batch_panics(
+    fn parsing_a_mutated_sample_batch_never_panics(
         which in 0..5usize,
         changes in prop::collection::vec((HEADER_LEN..200, any::<u8>()), 1..6),
     ) {

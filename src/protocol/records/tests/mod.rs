@@ -89,7 +89,7 @@ fn golden_batches_of_every_codec_are_valid_and_decode_to_the_same_records() {
 }
 
 #[test]
-fn the_golden_header_of_an_idempotent_producer_is_parsed() {
+fn parsing_a_recorded_batch_header_yields_its_producer_id_epoch_and_sequence() {
     let header = BatchHeader::parse(&golden::bytes(golden::NONE)).unwrap();
     assert_eq!(header.producer_id, 4_000_000_001);
     assert_eq!((header.producer_epoch, header.base_sequence), (7, 12));
@@ -125,7 +125,7 @@ fn raw_and_framed_snappy_decode_to_the_same_records() {
 }
 
 #[test]
-fn patching_changes_the_base_offset_and_keeps_the_checksum() {
+fn rewriting_the_base_offset_and_leader_epoch_of_a_batch_keeps_its_checksum_valid() {
     let mut batch = BytesMut::from(golden::bytes(golden::ZSTD));
     patch(&mut batch, 1_000_000_007, 42);
     let header = verify(&batch).unwrap();
@@ -166,7 +166,7 @@ fn a_missing_max_timestamp_is_computed_from_the_records() {
 }
 
 #[test]
-fn splitting_gives_whole_batches_and_leaves_the_unfinished_one() {
+fn splitting_bytes_into_record_batches_stops_before_a_truncated_batch() {
     let (first, second) = (golden::bytes(golden::NONE), golden::bytes(golden::GZIP));
     let all: Bytes = [&first[..], &second[..]].concat().into();
     assert_eq!(split(all.clone()), Ok(vec![first.clone(), second.clone()]));

@@ -5,6 +5,8 @@ use super::matching::Matching;
 use super::non_empty;
 use super::problem::{Repair, RuleProblem};
 
+/// Reports the record ids that occur more often in an application's output than in its input. Returns `None` if there
+/// are none, the rule does not require exactly-once processing, or the input is incomplete.
 pub fn repeated<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if !matching.rule.exactly_once || matching.inputs.lacks_records {
         return None;
@@ -27,7 +29,11 @@ pub fn repeated<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     Some(RuleProblem::Repeated { outputs, repair })
 }
 
-/// While inputs keep arriving, an output may be newer than the last input that was read.
+/// Reports the application's output records that have no matching input (for exactly-once rules only), or else those
+/// whose input was aborted.
+///
+/// Returns `None` if there are none, or if the inputs are incomplete or still arriving. An output could then belong to
+/// an input that was not read.
 pub fn without_input<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let inputs = &matching.inputs;
     if inputs.lacks_records || inputs.unreadable > 0 || !matching.topics.input_ends.is_empty() {

@@ -7,6 +7,8 @@ use super::problem::{BatchPart, ClientProblem, StoredTwice};
 use super::producer::{Producer, StoredRecords};
 use crate::supervisor::traffic::SentBatch;
 
+/// Reports the records that were stored twice because `producer` sent them again. Ignores transactional batches and
+/// batches with `acks=0`. Returns `None` if there are no duplicates.
 pub fn check<'a>(
     producer: &Producer<'a>,
     stored: &mut StoredRecords<'a>,

@@ -5,6 +5,8 @@
 use super::matching::Matching;
 use super::problem::RuleProblem;
 
+/// Reports input records whose offset the application committed before their first output record was acked. A crash
+/// between the two would lose the output. Transactional commits are exempt.
 pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let times = &matching.times;
     let known = matching.pairs().filter(|(inputs, _)| {

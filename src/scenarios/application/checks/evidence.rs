@@ -11,6 +11,8 @@ use crate::supervisor::{DiskFault, Fault};
 /// The longest time between the record of a kill and the end of the connections that it closes.
 const CLOSE_WINDOW: Duration = Duration::from_secs(1);
 
+/// Returns the reasons why a recorded application run is not enough for a pass: an incomplete recording, no traffic, a
+/// failed command, or a fault that affected no traffic.
 pub fn check(
     Recording {
         traffic, options, ..
@@ -73,7 +75,8 @@ fn has_closed_connection(at: Duration, traffic: &Traffic) -> bool {
     })
 }
 
-/// Reports why a rule that is not broken proves nothing.
+/// Returns the reason why the records cannot prove that an application met its input-to-output rule, for example
+/// because there was no input. Returns `None` if the records are sufficient.
 pub fn check_rule(matching: &Matching<'_>) -> Option<Doubt> {
     let Matching {
         rule,

@@ -49,6 +49,8 @@ impl<'a> Fetches<'a> {
         all
     }
 
+    /// Reports the records that `client` fetched again after they were already consumed. Returns `None` if there are
+    /// none. Also returns `None` if its group uses transactions, because rereading after an abort is expected.
     pub fn consumed_again(&self, client: usize) -> Option<ClientProblem<'a>> {
         let (own, groups) = (
             &self.by_client[client],
@@ -67,6 +69,8 @@ impl<'a> Fetches<'a> {
         })
     }
 
+    /// Reports the offsets that `client` skipped: it committed past them, but its group never fetched them. Returns
+    /// `None` if there are none.
     pub fn skipped(&self, client: usize) -> Option<ClientProblem<'a>> {
         let mut reported = BTreeSet::new();
         let commits = self

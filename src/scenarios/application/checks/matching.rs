@@ -114,7 +114,8 @@ impl<'a> Matching<'a> {
             .sum()
     }
 
-    /// The inputs and the outputs of each id that has both.
+    /// Pairs the application's committed input records with its committed output records by record id. Yields (inputs,
+    /// outputs) for each id that occurs on both sides.
     pub fn pairs(&self) -> impl Iterator<Item = (&[Occurrence<'a>], &[Occurrence<'a>])> {
         self.inputs
             .committed

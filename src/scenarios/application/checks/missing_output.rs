@@ -16,6 +16,8 @@ use super::problem::{Doubt, Repair, RuleProblem};
 use super::{non_empty, stuck};
 use crate::supervisor::traffic::Partition;
 
+/// Reports the input records for which the application wrote no output. Classifies them as lost, stuck behind a stalled
+/// consumer, still pending, or in an open transaction.
 pub fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     let (mut lost, mut in_transaction, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
     let mut passed = BTreeMap::new();

@@ -49,7 +49,8 @@ pub struct CheckedClient<'a> {
     pub problems: Vec<ClientProblem<'a>>,
 }
 
-/// In the order of the traffic's clients.
+/// Checks each Kafka client in the recorded traffic for problems such as duplicates, skipped offsets and stalls. Yields
+/// one result per client, in the order of `recording.traffic.clients`.
 pub fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClient<'_>> {
     let fetches = Fetches::new(&recording.traffic);
     let mut stored = StoredRecords::new(&recording.traffic, &recording.topics);
@@ -69,6 +70,8 @@ pub fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClien
     })
 }
 
+/// Compares an application's output records with its input records. Returns the problems found, such as missing,
+/// repeated or reordered outputs.
 pub fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     let mut problems = missing_output::check(matching);
     problems.extend(counts::repeated(matching));

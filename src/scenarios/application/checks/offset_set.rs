@@ -7,7 +7,7 @@ use std::ops::Range;
 pub struct OffsetSet(Vec<Range<i64>>);
 
 impl OffsetSet {
-    /// Returns how many of the offsets were in the set already.
+    /// Adds a range of offsets to the set, and returns how many of them it already contained.
     pub fn insert(&mut self, new: &Range<i64>) -> u64 {
         let first = self.0.partition_point(|range| range.end < new.start);
         let after = self.0.partition_point(|range| range.start <= new.end);
@@ -20,7 +20,8 @@ impl OffsetSet {
         known
     }
 
-    /// The first offsets below `end` that are missing after the start of the set.
+    /// Returns the first range of missing offsets between the set's lowest offset and `end` (exclusive). `None` if no
+    /// offset is missing there, or the set is empty.
     pub fn first_gap(&self, end: i64) -> Option<Range<i64>> {
         let to = self.0.get(1).map_or(end, |next| next.start.min(end));
         Some(self.0.first()?.end..to).filter(|gap| !gap.is_empty())

@@ -8,6 +8,8 @@ use std::collections::HashMap;
 use super::matching::Matching;
 use super::problem::{Doubt, Repair, RuleProblem};
 
+/// Checks that the application wrote its outputs in the order of its input records, for each key. Applies only to a
+/// rule with `in order`. The result is undecided if no key occurs twice.
 pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if !matching.rule.in_order || matching.outputs.lacks_records {
         return None;

@@ -70,7 +70,8 @@ impl<'a> StoredRecords<'a> {
 }
 
 impl<'a> Producer<'a> {
-    /// One for each client of the traffic.
+    /// Groups the recorded batches by the client that sent them. Returns one `Producer` per client, even for a client
+    /// that sent none.
     pub fn all(
         Recording {
             traffic, topics, ..
@@ -90,8 +91,10 @@ impl<'a> Producer<'a> {
         all
     }
 
-    /// The attempts without an ack, each with the records that no later one of them has, and that
-    /// `counts`. A failed transaction is left out, because its commit fails, too.
+    /// Returns the unacked batches, each with the number of records for which it was the last unacked attempt. The
+    /// filter `counts` selects the records to count, by topic and digest.
+    ///
+    /// Transactional batches are left out, because their failure also fails the commit.
     pub fn last_attempts(&self, counts: impl Fn(&(&'a str, u64)) -> bool) -> Vec<BatchPart<'a>> {
         let (mut seen, mut attempts) = (HashSet::new(), Vec::new());
         for batch in self
@@ -127,7 +130,8 @@ impl<'a> Producer<'a> {
             .is_some_and(|log| log.is_complete)
     }
 
-    /// A retry has the same checksum or, if the client has built a new batch, the same first timestamp.
+    /// Whether a retry of `batch` was acked. A later batch for the same partition counts as a retry if it has the same
+    /// first timestamp.
     pub fn was_acked_later(&self, batch: &SentBatch) -> bool {
         self.acked_later(batch)
             .any(|other| other.timestamp_ms == batch.timestamp_ms)
@@ -142,7 +146,7 @@ impl<'a> Producer<'a> {
             .filter(|other| other.partition == batch.partition && other.acked().is_some())
     }
 
-    /// Whether a kill may have prevented the retry of a batch.
+    /// Whether the application under test may have been killed before its producer could retry `batch`.
     pub fn was_killed_after(&self, batch: &SentBatch) -> bool {
         let mut kills = self
             .traffic
@@ -166,10 +170,11 @@ impl<'a> Producer<'a> {
         })
     }
 
-    /// The longest wait of a partition for an ack that overlaps a fault, and the index of the fault.
+    /// Returns the longest time that this producer waited for an ack on one partition during a fault, and the index of
+    /// that fault.
     ///
-    /// A partition may have had nothing to send. So a wait begins at the timestamp of the batch that
-    /// ends it, or at an earlier error: some clients set new timestamps for a retry.
+    /// Idle time must not count, so a wait starts at the timestamp of the batch that is finally acked. If errors
+    /// preceded that batch, the wait starts with them, because some clients give a retry a new timestamp.
     pub fn outage(&self) -> Option<(Duration, usize)> {
         let errors = self.traffic.incidents.iter().filter(|incident| {
             incident.client == self.client && incident.kind != IncidentKind::Rebalance

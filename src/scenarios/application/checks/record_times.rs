@@ -35,8 +35,8 @@ impl<'a> RecordTimes<'a> {
         times
     }
 
-    /// The commit with which the last group passed a record. Any group may be the one that writes
-    /// the output, so this is `None` until all have passed it.
+    /// Returns the offset commit with which the slowest consumer group moved past `record`. Returns `None` until all
+    /// groups on the partition have done so, because any of them may be the one that produces the application's output.
     pub fn commit(&self, record: Occurrence<'_>) -> Option<&'a CommittedOffset> {
         let (partition, offset) = (record.partition?, record.offset);
         let groups = self.commits.get(partition)?.values();
@@ -51,13 +51,14 @@ impl<'a> RecordTimes<'a> {
             .max_by_key(|commit| (commit.transactional, commit.at))
     }
 
-    /// The fetches that returned a record.
+    /// Returns the application's recorded fetches whose responses included `record`.
     pub fn fetches(&self, record: Occurrence<'_>) -> impl Iterator<Item = &'a FetchedRange> {
         self.traffic.fetches.iter().filter(move |fetch| {
             Some(&fetch.partition) == record.partition && fetch.offsets.contains(&record.offset)
         })
     }
 
+    /// Returns the acked produce batch whose offsets include `record`. `None` if no such batch was recorded.
     pub fn ack(&self, record: Occurrence<'a>) -> Option<&'a SentBatch> {
         let (partition, offset) = (record.partition?, record.offset);
         let ((of, base), batch) = self.acks.range(..=(partition, offset)).next_back()?;

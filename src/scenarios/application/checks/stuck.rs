@@ -13,7 +13,8 @@ use crate::scenarios::application::Recording;
 use crate::scenarios::application::outcome::Topics;
 use crate::supervisor::traffic::{IncidentKind, Partition, Traffic};
 
-/// Checks the partitions that are not the input of a rule. There, commits are the only sign of progress.
+/// Checks whether a consumer is stuck, judging by the committed offsets of the partitions that it fetched. Skips
+/// partitions that are the input of an `--expect` rule, because there the output records also show progress.
 pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> {
     let Recording {
         traffic, topics, ..
@@ -44,8 +45,8 @@ pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> 
     Some(non_empty(stalls).map_or(ClientProblem::NotChecked { topic }, ClientProblem::Stuck))
 }
 
-/// Since when the first committed record from `offset` on was there. `None` if there is none, or if it is behind
-/// an open transaction.
+/// Estimates when the first committed record at or after `offset` became readable. Uses the time of its first fetch, or
+/// its timestamp if no client fetched it. Returns `None` if there is no such record below the last stable offset.
 pub fn readable_since(
     traffic: &Traffic,
     topics: &Topics,
@@ -65,7 +66,9 @@ pub fn readable_since(
     Some(fetch.map_or(traffic.time_of(batch.timestamp_ms), |fetch| fetch.at))
 }
 
-/// How long the last reader of a partition has stalled after `since`. `None` if that is within the limit.
+/// Returns the longest fault-free period in which the partition's latest consumer made no progress. Only time after
+/// `since` and after the last commit or rebalance counts. Returns `None` if the period is shorter than `STUCK_AFTER` or
+/// than three median commit intervals.
 pub fn stall(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<Duration> {
     let reader = traffic
         .fetches

@@ -8,6 +8,8 @@ use super::problem::ClientProblem;
 use super::producer::{Producer, StoredRecords};
 use crate::scenarios::application::Recording;
 
+/// Finds records that `producer` sent but that were neither acked nor found in the log. The first result lists those
+/// that are certainly missing. The second lists those that may have been stored and then deleted.
 pub fn check<'a>(
     producer: &Producer<'a>,
     stored: &StoredRecords<'_>,

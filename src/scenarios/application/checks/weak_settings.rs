@@ -5,6 +5,8 @@ use super::problem::{BatchPart, ClientProblem};
 use super::producer::Producer;
 use crate::supervisor::traffic::SentBatch;
 
+/// Checks a producer for three problems: records lost after an ack with acks=1, an `acks` setting other than `all`, and
+/// disabled idempotence.
 pub fn check<'a>(producer: &Producer<'a>) -> [Option<ClientProblem<'a>>; 3] {
     let batches = || producer.batches.iter().copied();
     let lost = batches()

@@ -61,6 +61,8 @@ struct FeedCommand<'a> {
 
 /// Each method fails if the cluster does not take the records.
 impl<'a> Feed<'a> {
+    /// Creates the source of input records for a crash test, with one producer per input topic. Fails if a producer
+    /// cannot be opened.
     pub async fn open(plan: &'a CrashTestPlan, reader: &TopicReader) -> Result<Self> {
         let mut topics = Vec::new();
         for (name, samples) in &plan.feed.topics {
@@ -116,7 +118,8 @@ impl<'a> Feed<'a> {
                 .is_none_or(|command| command.running.is_none() && command.last == self.last)
     }
 
-    /// Queues this many records for each topic. All topics get the same numbers, so that a join finds partners.
+    /// Queues `count` numbered records for each input topic. All topics get the same record numbers, so that an
+    /// application that joins the topics finds matching records.
     pub fn push(&mut self, count: u64) -> Result<()> {
         for _ in 0..count {
             self.last += 1;
@@ -127,6 +130,7 @@ impl<'a> Feed<'a> {
         Ok(())
     }
 
+    /// Queues enough input records for each topic that each of its sample values is sent at least once.
     pub fn push_each_sample(&mut self) -> Result<()> {
         self.push(
             self.topics
@@ -137,6 +141,7 @@ impl<'a> Feed<'a> {
         )
     }
 
+    /// Queues enough records that every partition of every input topic gets at least one.
     pub fn push_to_each_partition(&mut self) -> Result<()> {
         self.push(
             self.topics
@@ -146,7 +151,8 @@ impl<'a> Feed<'a> {
         )
     }
 
-    /// Sends what is queued, and returns only on an error. Cancel safe.
+    /// Sends the queued input records for the service under test. Completes only if sending fails, and stays pending
+    /// otherwise. Cancel safe.
     pub async fn send(&mut self) -> CrashTestError {
         let sent = match &mut self.command {
             Some(command) => command.run_up_to(self.last).await,
@@ -354,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_numbered_sample_keeps_its_types_and_other_fields() {
+    fn setting_the_id_fields_of_a_json_sample_keeps_their_types_and_all_other_fields() {
         assert_eq!(
             numbered(r#"{"a":"x","c":1}"#, &["a", "b.id", "c.id"], 7),
             r#"{"a":"7","b":{"id":7},"c":1}"#

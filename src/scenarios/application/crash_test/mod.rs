@@ -100,7 +100,8 @@ pub struct CrashTest<'a> {
 }
 
 impl<'a> CrashTest<'a> {
-    /// Creates the topics, starts the service, and waits until it fetches.
+    /// Starts a crash test: creates the topics, starts the user's service under test, and waits until that service
+    /// fetches from the cluster.
     pub async fn start(
         plan: &'a CrashTestPlan,
         handle: &'a ClusterHandle,
@@ -150,7 +151,8 @@ impl<'a> CrashTest<'a> {
         Ok(())
     }
 
-    /// The next round; `None` after the last one, or after one that leaves the service behind or broken.
+    /// Returns the next round of the crash test to run. Returns `None` after the last round. Also returns `None` once a
+    /// round has failed or was inconclusive, because its effects would distort later rounds.
     pub fn next_round(&self) -> Option<Round> {
         if self.rounds.iter().any(|done| done.status.ends_the_test()) {
             return None;
@@ -161,7 +163,8 @@ impl<'a> CrashTest<'a> {
         Round::all().filter(is_wanted).nth(self.rounds.len())
     }
 
-    /// Injects the fault of a round, and waits until the service has caught up.
+    /// Runs one round of the crash test: injects a fault, ends it, and waits until the application under test has
+    /// processed its pending input. Skips a round that is not applicable.
     pub async fn play(&mut self, round: Round) -> Result<RoundResult> {
         let began = Instant::now();
         let status = if let Some(why) = self.obstacle(round) {
@@ -188,7 +191,8 @@ impl<'a> CrashTest<'a> {
         Ok(result)
     }
 
-    /// Stops the service. The report has the last check, so that the stop does not count as a fault.
+    /// Stops the application under test and returns the crash test's report. The report uses the data recorded before
+    /// this stop, so that the stop is not mistaken for an injected fault.
     pub async fn finish(mut self) -> Result<ApplicationReport> {
         self.service.terminate().await?;
         self.recording.crash_test = Some(CrashTestResult {

@@ -27,7 +27,8 @@ pub struct Service {
 }
 
 impl Service {
-    /// Fails if the shell that sends the signal cannot run.
+    /// Sends `signal` to every instance of the application under test. Fails if the shell that sends the signal cannot
+    /// run.
     pub async fn signal(&self, signal: Signal) -> io::Result<()> {
         for instance in &self.instances {
             instance.signal_all(signal).await?;

@@ -142,6 +142,8 @@ impl ClientFindings<'_> {
     }
 }
 
+/// Converts a problem of the test run as a whole, such as the absence of any client traffic, into an entry for the
+/// report.
 pub fn describe_run(problem: RunProblem) -> Finding {
     let finding = |kind, message: &str| Finding::new(kind, "this run", message);
     match problem {

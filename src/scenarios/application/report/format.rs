@@ -9,7 +9,8 @@ pub fn moment(at: Duration) -> String {
     format!("{:.2} s", at.as_secs_f64())
 }
 
-/// `at 3.10 s, during kill node-1`: a time with the last fault that began before it.
+/// Formats the time `at` for the report and names the last fault that began by then, if any. Example: `at 3.10 s,
+/// during kill node-1`.
 pub fn when(traffic: &Traffic, at: Duration) -> String {
     let fault = traffic
         .faults

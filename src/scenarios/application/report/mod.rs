@@ -89,7 +89,7 @@ impl RuleSummary {
 }
 
 impl ClientSummary {
-    /// False for a client that only asked for metadata, for example.
+    /// Whether the client produced records, consumed records or used a consumer group.
     pub fn is_active(&self) -> bool {
         self.produced + self.consumed + self.consumed_again > 0 || !self.groups.is_empty()
     }
@@ -152,7 +152,7 @@ impl ClientSummary {
 }
 
 impl ApplicationReport {
-    /// Runs all checks.
+    /// Builds the report for an application under test by running all checks on its recorded Kafka traffic.
     pub fn new(recording: Recording) -> Self {
         let Recording {
             traffic,
@@ -194,6 +194,8 @@ impl ApplicationReport {
         }
     }
 
+    /// Returns the overall result: the worst outcome among the findings and the crash test rounds. Warnings and notes
+    /// count as a pass.
     pub fn conclusion(&self) -> Conclusion {
         let checked = match self.findings.first().map(|finding| finding.severity) {
             Some(Severity::Error) => Conclusion::Fail,
@@ -227,7 +229,7 @@ impl ApplicationReport {
         Some(format!("{}: {}", worst.subject, worst.message))
     }
 
-    /// The parts with the most severe findings come first.
+    /// Returns the report's non-empty sections in display order. Those with the most severe findings come first.
     pub fn sections(&self) -> Vec<Section<'_>> {
         let mut sections = match &self.recording.crash_test {
             Some(test) => self.sections_by_round(test),

@@ -10,6 +10,8 @@ use crate::scenarios::history::millis;
 
 const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output; if the service stores its inputs first, use --allow early-commit";
 
+/// Builds the report entry for a problem found by comparing an application's input and output records, such as a lost
+/// input or a duplicate output.
 pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
     let (times, output) = (&matching.times, matching.rule.output_text());
     let stories = |kind, inputs: &[Occurrence<'_>], what: &str| {

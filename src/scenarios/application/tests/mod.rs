@@ -203,7 +203,7 @@ impl Run {
 }
 
 #[test]
-fn a_failed_record_must_be_stored_or_sent_again() {
+fn the_checker_reports_a_record_whose_produce_failed_unless_it_was_stored_or_resent() {
     let report = run().failed("ab").failed("ab").acked("a").finds(&[Unacked]);
     assert_eq!(
         (report.clients[0].produced, report.clients[0].acked),
@@ -218,7 +218,7 @@ fn a_failed_record_must_be_stored_or_sent_again() {
 }
 
 #[test]
-fn a_send_that_fails_just_before_an_application_kill_is_not_reported() {
+fn the_checker_ignores_a_failed_send_if_the_producer_was_killed_before_it_could_retry() {
     let goes_on = run()
         .failed("a")
         .acked("b")
@@ -232,14 +232,14 @@ fn a_send_that_fails_just_before_an_application_kill_is_not_reported() {
 }
 
 #[test]
-fn a_failed_send_to_a_deleted_topic_is_undecided() {
+fn the_checker_cannot_tell_if_a_failed_send_was_stored_once_its_topic_is_deleted() {
     let deleted = |run: &mut Run| run.topics.logs.clear();
     run().failed("a").with(deleted).finds(&[Undecided]);
     run().failed("a").acked("a").with(deleted).finds(&[]);
 }
 
 #[test]
-fn a_retry_may_store_a_batch_twice() {
+fn the_checker_reports_a_batch_that_a_producer_retry_stored_twice() {
     let stored = || run().failed("ab").stored("out", "ab");
     stored().acked("abc").finds(&[Duplicate]);
     stored()
@@ -254,7 +254,7 @@ fn a_retry_may_store_a_batch_twice() {
 }
 
 #[test]
-fn a_record_acked_with_acks_1_may_be_lost() {
+fn the_checker_flags_acks_1_as_unsafe_whether_or_not_a_record_was_lost() {
     run()
         .acked("a")
         .last(|batch| batch.acks = 1)
@@ -266,7 +266,7 @@ fn a_record_acked_with_acks_1_may_be_lost() {
 }
 
 #[test]
-fn the_strict_and_allow_options_decide_which_findings_fail_the_run() {
+fn the_strict_option_makes_warnings_fail_a_run_and_the_allow_option_tolerates_errors() {
     let plain = || run().acked("a").last(|batch| batch.idempotent = false);
     assert_eq!(
         plain().finds(&[NoIdempotence]).conclusion(),
@@ -286,7 +286,7 @@ fn the_strict_and_allow_options_decide_which_findings_fail_the_run() {
 }
 
 #[test]
-fn missing_evidence_is_reported() {
+fn an_application_check_is_inconclusive_without_traffic_or_without_the_requested_fault() {
     assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
     run().acked("a").expect("in -> out").finds(&[Undecided]);
     let unharmed = run()
@@ -296,7 +296,7 @@ fn missing_evidence_is_reported() {
 }
 
 #[test]
-fn a_group_fetches_each_offset_once() {
+fn the_checker_reports_offsets_that_a_consumer_group_fetched_twice_or_skipped() {
     run().fetched(3, 5).fetched(5, 9).committed(9).finds(&[]);
     let report = run().fetched(0, 5).fetched(3, 9).finds(&[ConsumedAgain]);
     assert_eq!(
@@ -313,7 +313,7 @@ fn a_group_fetches_each_offset_once() {
 }
 
 #[test]
-fn an_idle_producer_has_no_outage() {
+fn the_report_does_not_count_a_producers_idle_time_as_an_outage() {
     let outage = |created_ms| {
         let run = run().acked("a").fault(KILL).after(9).acked("b");
         run.last(|batch| batch.timestamp_ms = created_ms)
@@ -325,7 +325,7 @@ fn an_idle_producer_has_no_outage() {
 }
 
 #[test]
-fn topics_are_not_read_from_a_deposed_leader() {
+fn the_topic_reader_prefers_the_metadata_with_the_higher_leader_epoch() {
     use crate::client::admin::{ClusterView, PartitionView, TopicView};
     use crate::model::NodeId;
     let view = |leader, epoch| {
@@ -355,7 +355,7 @@ fn topics_are_not_read_from_a_deposed_leader() {
 }
 
 #[test]
-fn pending_work_and_deleted_records_are_not_reported_as_errors() {
+fn the_application_check_does_not_fail_for_unprocessed_inputs_or_deleted_outputs() {
     let behind = || run().expect("in -> out").stored("in", "ab").acked("a");
     behind().finds(&[Pending]);
     behind()

@@ -7,7 +7,7 @@ fn fetched_two(rule: &str) -> Run {
 }
 
 #[test]
-fn an_input_committed_without_its_output_record_is_reported() {
+fn the_check_reports_an_input_record_whose_offset_is_committed_but_that_has_no_output() {
     fetched_two("in => out").acked("ab").committed(2).finds(&[]);
     fetched_two("in -> out").acked("aba").finds(&[]);
     fetched_two("in => out")
@@ -28,7 +28,7 @@ fn an_input_committed_without_its_output_record_is_reported() {
 }
 
 #[test]
-fn a_rule_operand_names_a_topic_and_a_json_field() {
+fn the_input_side_of_a_rule_is_parsed_into_a_topic_and_a_json_field_path() {
     let Rule { input, .. } = "shop.orders.order.id->b".parse().unwrap();
     assert_eq!(
         input.topic(|name| ["shop", "shop.orders"].contains(&name)),
@@ -50,7 +50,7 @@ fn a_rule_operand_names_a_topic_and_a_json_field() {
 }
 
 #[test]
-fn an_uncommitted_input_is_stuck_only_after_30_s_with_a_live_consumer_and_no_fault() {
+fn a_live_consumer_is_reported_as_stuck_only_after_30_fault_free_seconds_of_no_commit() {
     let behind = || fetched_two("in -> out").acked("a").committed(1);
     behind().alive_for(29).finds(&[StuckGroup]);
     behind().alive_for(28).finds(&[Pending]);
@@ -63,7 +63,7 @@ fn an_uncommitted_input_is_stuck_only_after_30_s_with_a_live_consumer_and_no_fau
 }
 
 #[test]
-fn a_service_that_writes_outputs_or_commits_rarely_is_not_stuck() {
+fn the_checker_does_not_report_a_slow_but_progressing_application_as_stuck() {
     fetched_two("in -> out")
         .after(25)
         .acked("a")
@@ -81,7 +81,7 @@ fn a_service_that_writes_outputs_or_commits_rarely_is_not_stuck() {
 }
 
 #[test]
-fn a_consumer_without_a_rule_is_judged_by_its_commits() {
+fn without_an_expected_output_the_checker_detects_a_stuck_consumer_by_its_commits() {
     let sink = || run().stored("in", "ab").fetched(0, 2);
     sink().committed(1).alive_for(30).finds(&[StuckGroup]);
     sink().committed(2).alive_for(30).finds(&[]);
@@ -89,7 +89,7 @@ fn a_consumer_without_a_rule_is_judged_by_its_commits() {
 }
 
 #[test]
-fn an_output_in_an_open_transaction_is_pending_and_an_aborted_one_is_lost() {
+fn the_check_reports_an_output_as_missing_if_its_transaction_is_aborted_but_not_if_open() {
     let with = |state| {
         fetched_two("in => out")
             .acked("a")
@@ -102,7 +102,7 @@ fn an_output_in_an_open_transaction_is_pending_and_an_aborted_one_is_lost() {
 }
 
 #[test]
-fn only_exactly_once_rejects_outputs_without_a_committed_input() {
+fn an_output_record_without_a_committed_input_violates_only_an_exactly_once_rule() {
     fetched_two("in => out")
         .acked("abc")
         .finds(&[UnexpectedOutput]);
@@ -121,7 +121,7 @@ fn only_exactly_once_rejects_outputs_without_a_committed_input() {
 }
 
 #[test]
-fn repeated_ids_are_counted_for_exactly_once_and_undecided_for_at_least_once() {
+fn duplicate_input_ids_can_be_checked_for_exactly_once_but_not_for_at_least_once() {
     let with = |rule, outputs| {
         run()
             .expect(rule)
@@ -136,7 +136,7 @@ fn repeated_ids_are_counted_for_exactly_once_and_undecided_for_at_least_once() {
 }
 
 #[test]
-fn an_output_may_be_a_dead_letter_or_a_line_of_a_command() {
+fn the_output_check_can_also_find_records_in_a_dead_letter_topic_or_a_commands_stdout() {
     let listing = || Listing {
         ids: vec!["b".into()],
         ..Listing::default()
@@ -156,7 +156,7 @@ fn an_output_may_be_a_dead_letter_or_a_line_of_a_command() {
 }
 
 #[test]
-fn order_is_judged_by_the_first_output_of_each_record_of_a_key() {
+fn the_per_key_order_check_ignores_repeated_outputs_of_an_input_record() {
     let two_keys = || fetched_two("in -> out in order");
     let one_key =
         || two_keys().with(|run| run.log("in").batches[0].records[1].key = Some("a".into()));
@@ -166,7 +166,7 @@ fn order_is_judged_by_the_first_output_of_each_record_of_a_key() {
 }
 
 #[test]
-fn a_kill_counts_only_if_it_closes_a_connection() {
+fn killing_the_application_counts_as_a_fault_only_if_a_kafka_connection_closes() {
     let killed = || {
         run()
             .acked("a")
@@ -180,7 +180,7 @@ fn a_kill_counts_only_if_it_closes_a_connection() {
 }
 
 #[test]
-fn a_recording_that_names_an_unknown_client_does_not_load() {
+fn decoding_recorded_traffic_fails_if_a_batch_refers_to_an_unknown_client() {
     let recording = run().acked("a");
     assert!(Recording::decode(&recording.encode()).is_some());
     assert!(Recording::decode(&recording.last(|batch| batch.client = 1).encode()).is_none());

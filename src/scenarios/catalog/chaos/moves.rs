@@ -35,11 +35,11 @@ enum MoveRequest {
     Cancel,
 }
 
-/// Plans random reassignments, with one list of requests per chosen partition. `original` has the current replicas,
-/// by topic.
+/// Plans random partition reassignments, and returns one list of requests per chosen partition. `original` holds the
+/// current replica assignments, grouped by topic.
 ///
-/// The first list is always for a partition of the first topic. If `copies_from` is set, that partition moves to
-/// this single node and then back.
+/// The first list is always for a partition of the first topic. If `copies_from` names a node, that partition is
+/// reassigned to that node alone, and then back to its original replicas.
 pub fn draw(
     rng: &mut StdRng,
     nodes: &[NodeId],

@@ -38,7 +38,7 @@ pub struct ContentTable {
 }
 
 impl ContentTable {
-    /// Collects the contents of all sent and read records.
+    /// Builds a table that assigns a number to each distinct record content that clients sent or read in `history`.
     pub fn new(history: &History) -> Self {
         let mut contents = Self {
             values: ValueIndexMap::new(history.attempts.iter().map(|attempt| attempt.values)),
@@ -51,7 +51,8 @@ impl ContentTable {
         contents
     }
 
-    /// Resolves a content id to a value that was sent, or to content that was read but never sent.
+    /// Looks up what the id `content` stands for: a record value that a producer sent, or one that was read but never
+    /// sent.
     pub fn kind(&self, content: ContentId) -> ContentKind {
         match (content.0 as usize).checked_sub(self.values.len()) {
             None => ContentKind::Sent(content.0),
@@ -88,8 +89,8 @@ impl ContentTable {
         }
     }
 
-    /// Calls `visit` with the offset and content id of each record. Records that are not recognized as test values
-    /// come last.
+    /// Calls `visit` with each record's offset and the id that this table gives to the record's value. Records that are
+    /// not recognized as the test workload's are visited last.
     pub fn each(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
         for run in &records.values {
             self.values.pieces(run.range(), |place, count, index| {
@@ -161,7 +162,7 @@ pub struct ValueIndexMap {
 }
 
 impl ValueIndexMap {
-    /// Assigns an index to each sent value. The ranges in `runs` may overlap.
+    /// Numbers the ids of all produced record values consecutively from 0. The id ranges in `runs` may overlap.
     pub fn new(runs: impl Iterator<Item = ValueRange>) -> Self {
         let mut len = 0;
         let spans = ValueSet::of(runs).0.into_iter().map(|range| {
@@ -187,16 +188,16 @@ impl ValueIndexMap {
         (u64::from(span.index) + value.0 - span.first) as usize
     }
 
-    /// The value with this index.
+    /// Returns the id of the record value that is at position `index` among all values that producers sent.
     pub fn id(&self, index: u32) -> ValueId {
         let after = self.spans.partition_point(|span| span.index <= index);
         let span = self.spans[after - 1];
         ValueId(span.first + u64::from(index - span.index))
     }
 
-    /// Splits a range into pieces whose values were either all sent or all not sent. `visit` gets
-    /// the position of the piece in the range, its length, and the index of its first value (`None`
-    /// if the values were not sent).
+    /// Splits the range of record value ids `run` into pieces that producers either sent entirely or never sent. Calls
+    /// `visit(position in run, length, index)` for each piece. `index` is this map's index of the piece's first value,
+    /// or `None` if it was never sent.
     pub fn pieces(&self, run: ValueRange, mut visit: impl FnMut(u32, u32, Option<u32>)) {
         let (start, end) = (run.0.0, run.0.0 + u64::from(run.1));
         let mut at = start;
@@ -222,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overlapping_value_ranges_are_merged() {
+    fn the_value_index_merges_overlapping_ranges_of_value_ids() {
         let runs = [(10, 5), (12, 6), (30, 1), (18, 2)];
         let values = ValueIndexMap::new(
             runs.iter()

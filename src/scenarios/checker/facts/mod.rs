@@ -106,7 +106,7 @@ impl<'a> HistoryIndex<'a> {
         number(&self.starts, partition)
     }
 
-    /// The first attempt to send the values of `attempt`.
+    /// Returns the original produce attempt that `attempt` retries, or the same attempt if it is not a retry.
     pub fn first_of(&self, attempt: &ProduceAttempt) -> &'a ProduceAttempt {
         let index = self.contents.values.index(attempt.values.0);
         &self.history.attempts[self.sent[index].first()]
@@ -128,8 +128,8 @@ impl<'a> HistoryIndex<'a> {
         Some(attempt.acked()? + i64::from(index) - first as i64)
     }
 
-    /// The offset of an acked batch: the one in its ack, or else the one at which it was read. `None` if it
-    /// was not acked, or its offset is unknown or ambiguous.
+    /// Returns the base offset of an acked batch. If the ack has no offset, uses the offset at which the batch was
+    /// later read. Returns `None` if the batch was not acked, or its offset is unknown or ambiguous.
     pub fn base_of(&self, attempt: &ProduceAttempt) -> Option<i64> {
         let sent = &self.sent[self.contents.values.index(attempt.values.0)];
         let found = sent
@@ -143,7 +143,7 @@ impl<'a> HistoryIndex<'a> {
         self.finals_of(partition).find(|copy| copy.is_complete())
     }
 
-    /// The final read of each replica of a partition.
+    /// Returns what was read from each replica of `partition` at the end of the run.
     pub fn finals_of(&self, partition: TopicPartition) -> impl Iterator<Item = &'a ReplicaRead> {
         let all = (partition, NodeId(0))..=(partition, NodeId(u64::MAX));
         self.finals.range(all).map(|(_, replica)| *replica)
@@ -225,8 +225,8 @@ fn number(starts: &[usize], partition: TopicPartition) -> usize {
     starts[partition.0 as usize] + partition.1 as usize
 }
 
-/// Returns the records of all fetches, of all replicas, and of all reads with `read_committed`,
-/// each with the node that returned them.
+/// Returns all records that were read during a test run, with the node and partition they came from. This covers
+/// consumer fetches, direct reads of replicas, and `read_committed` reads.
 pub fn all_records(history: &History) -> impl Iterator<Item = (NodeId, TopicPartition, &Records)> {
     let reads = history.reads.iter();
     let reads = reads.filter_map(|read| Some((read.broker, read.partition, read.records()?)));

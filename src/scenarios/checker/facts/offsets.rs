@@ -34,8 +34,8 @@ impl ContentsByOffset {
         }
     }
 
-    /// Notes the content seen at an offset. If a different one was seen there before, keeps and returns that one;
-    /// otherwise returns `None`.
+    /// Stores `content` as the record at `offset`, unless that offset already has one. Returns the earlier record if it
+    /// differs from `content`, and `None` otherwise.
     pub fn put(&mut self, offset: i64, content: ContentId) -> Option<ContentId> {
         let cell = self.cell(offset);
         if *cell == EMPTY {
@@ -45,7 +45,7 @@ impl ContentsByOffset {
         (*cell != content.0).then_some(ContentId(*cell))
     }
 
-    /// Sorts the offsets. Must be called once, after the last record.
+    /// Builds the sorted list of the offsets that hold a record. Call it once, after adding the last record.
     pub fn settle(&mut self) {
         let near = self.cells.iter().enumerate();
         let near = near.filter(|(_, cell)| **cell != EMPTY);
@@ -59,7 +59,7 @@ impl ContentsByOffset {
         &self.present
     }
 
-    /// The content at each offset of [`Self::present`].
+    /// Returns the id of each record's content, in the order of the offsets in [`Self::present`].
     pub fn contents(&self) -> impl Iterator<Item = ContentId> {
         self.present.iter().map(|offset| {
             let near = || self.cells[(offset - self.first) as usize];

@@ -30,7 +30,7 @@ pub struct SentValue {
 }
 
 impl SentValue {
-    /// The first attempt's index in the history.
+    /// Returns the index, in the recorded history, of the first produce attempt that sent this value.
     pub fn first(&self) -> usize {
         self.first as usize
     }
@@ -45,15 +45,15 @@ impl SentValue {
         self.may_be_stored == 0
     }
 
-    /// Whether duplicates of the value are allowed: it was sent without idempotence, and has no more copies than
-    /// attempts that may have stored it.
+    /// Returns whether producer retries explain all duplicates of this record value. They do if the producer was not
+    /// idempotent, and the log has at most one copy per send attempt that may have succeeded.
     pub fn may_be_repeated(&self) -> bool {
         !self.idempotent && self.copies <= self.may_be_stored
     }
 }
 
-/// Summarizes the produce attempts of each value, in the order of `values`. `number` maps a partition to its index
-/// among all partitions.
+/// Returns a summary of the produce attempts for each record value, in the order of `values`. `number` must map a
+/// partition to its index among the partitions of all topics.
 pub fn sent(
     history: &History,
     values: &ValueIndexMap,
@@ -127,7 +127,8 @@ pub struct AckedValue {
     pub presence: PresenceOnReplicas,
 }
 
-/// Returns all acked values, sorted by index.
+/// Returns every acked record value with its offset and whether the replicas still had it at the end of the run. The
+/// order is that of `facts.sent`.
 pub fn acked(facts: &HistoryIndex<'_>) -> Vec<AckedValue> {
     let finals = facts.finals.values();
     let copies = copies(facts, finals.map(|read| (read.partition, &read.records)));
@@ -171,7 +172,8 @@ fn must_have(facts: &HistoryIndex<'_>, replica: &ReplicaRead, offset: Option<i64
     is_read && offset >= replica.log_start.min(may_expire)
 }
 
-/// Counts for each sent value how many of `logs` contain it. Only logs of the partition that it was sent to count.
+/// Returns, for each record value that a producer sent, the number of `logs` that contain it. A copy in the wrong
+/// partition is not counted.
 pub fn copies<'a>(
     facts: &HistoryIndex<'_>,
     logs: impl Iterator<Item = (TopicPartition, &'a Records)>,

@@ -119,7 +119,7 @@ fn indexes(facts: &HistoryIndex<'_>, transaction: &Transaction) -> impl Iterator
     found.into_iter().flatten().map(|index| index as usize)
 }
 
-/// The last complete read of each replica with `read_committed`.
+/// Returns, for each replica, the last `read_committed` read of its whole log that completed during the test run.
 pub fn final_stable_reads(history: &History) -> Vec<&StableRead> {
     let reads = history.stable_reads.iter();
     let reads = reads.filter(|read| read.goal.is_some() && read.unread.is_none());

@@ -23,7 +23,8 @@ impl Watermarks {
         Some(self.high_watermark - self.last_stable_lag?)
     }
 
-    /// The replica and node process that received the request.
+    /// Identifies the replica that reported these watermarks, including which process of its node was running when the
+    /// request was sent.
     pub fn replica(&self, history: &History) -> ReplicaProcess {
         ReplicaProcess::at(history, self.node, self.partition, self.sent)
     }
@@ -39,7 +40,8 @@ pub struct ReplicaProcess {
 }
 
 impl ReplicaProcess {
-    /// Identifies the process that hosted a node's replica at this time.
+    /// Identifies the process of `node` that hosted the replica of `partition` at time `at`. Each restart of the node
+    /// gives a different result.
     pub fn at(history: &History, node: NodeId, partition: TopicPartition, at: Micros) -> Self {
         let exits = history.nodes.iter().filter(|event| {
             event.node == node
@@ -54,7 +56,7 @@ impl ReplicaProcess {
     }
 }
 
-/// The watermarks of all recorded responses.
+/// Collects the high watermarks and last stable offsets that brokers returned to clients in `history`.
 pub fn all(history: &History) -> Vec<Watermarks> {
     let reads = history.reads.iter().filter_map(|read| match &read.answer {
         ReadAnswer::Records {

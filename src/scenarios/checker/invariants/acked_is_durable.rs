@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn acked_records_on_every_replica_pass() {
+    fn the_durability_check_passes_if_every_replica_has_all_acked_records() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumed_record_must_be_durable_even_without_an_ack() {
+    fn the_durability_check_fails_if_a_consumed_but_unacked_record_is_lost() {
         let history = || {
             let history = HistoryBuilder::new().acked(1, 0).send(plain(2, 20, lost()));
             history.read(0, 50, &[(0, 1), (1, 2)])
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_consumed_after_the_final_comparison_began_is_ignored() {
+    fn the_durability_check_ignores_records_consumed_after_the_final_log_end_was_read() {
         let history = |at| {
             let history = HistoryBuilder::new().acked(1, 0).send(plain(2, 20, lost()));
             let end = LogEnd {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn only_records_past_retention_may_be_missing() {
+    fn the_durability_check_allows_an_acked_record_to_be_missing_only_past_retention() {
         let expired = |keeps| {
             let mut history = HistoryBuilder::keeping(keeps)
                 .acked(1, 0)
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_cannot_be_read_to_its_end_is_a_violation() {
+    fn the_durability_check_fails_if_a_replica_cannot_be_read_to_its_end() {
         let short = ReplicaRead {
             goal: 2,
             unread: Some(String::from("OffsetNotAvailable (78) for 10 s")),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unread_replica_is_inconclusive() {
+    fn the_durability_check_is_inconclusive_if_the_log_of_a_replica_was_not_read() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .copy(1, &[1])
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_without_an_offset_still_requires_durability() {
+    fn the_checker_detects_the_loss_of_a_record_that_was_acked_without_an_offset() {
         let why = String::from("DuplicateSequenceNumber (46)");
         let as_in_older_histories = ProduceOutcome::Unknown {
             code: Some(46),
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_in_the_final_log_at_a_consumed_offset_is_a_violation() {
+    fn the_durability_check_fails_if_a_consumed_offset_is_missing_from_the_final_log() {
         let mut history = HistoryBuilder::new().send(plain(1, 10, lost())).acked(2, 1);
         for node in 1..=3 {
             let mut copy = copy(node, &[1, 2]);
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_start_offset_above_zero_without_retention_is_a_violation() {
+    fn the_durability_check_fails_if_the_log_start_offset_advances_while_retention_is_off() {
         let history = || {
             HistoryBuilder::new()
                 .acked(1, 0)
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn the_violation_for_a_lost_record_has_its_offset() {
+    fn the_durability_check_reports_the_offset_of_a_lost_record() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)

@@ -23,8 +23,8 @@ struct GroupView<'a> {
     processed: Vec<KnownSince>,
 }
 
-/// Reports committed offsets that decreased, that no member has committed, that were rejected, or
-/// that are beyond the processed records.
+/// Checks the committed offsets of consumer groups. Reports a violation if an offset decreased or is beyond the
+/// processed records. Also reports an offset that no member committed, or whose commit was rejected.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for ((group, partition), view) in &views(facts) {
         let name = format!("group {group} on {}", facts.history.name_of(*partition));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn offset_commits_within_the_consumed_records_pass() {
+    fn the_check_passes_if_committed_offsets_do_not_exceed_the_consumed_records() {
         let history = history().event(committed(Some(1), 60));
         let history = history.event(commit(2, 70, CommitOutcome::Ok));
         assert_eq!(
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_commit_may_be_stored_or_not() {
+    fn the_checker_accepts_the_old_or_the_new_offset_after_an_offset_commit_times_out() {
         let unknown = || CommitOutcome::Unknown {
             why: String::from("time-out"),
         };
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn an_accepted_stale_commit_is_a_violation() {
+    fn the_check_fails_if_a_broker_accepts_a_commit_that_lowers_the_committed_offset() {
         let forward = || history().event(commit(2, 60, CommitOutcome::Ok));
         assert_eq!(
             result(forward().event(commit(1, 80, CommitOutcome::Ok))),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_is_shown_with_the_surrounding_commits_and_fetches() {
+    fn the_report_of_a_wrong_committed_offset_lists_the_related_commits_and_fetches() {
         let history = history().event(commit(2, 60, CommitOutcome::Ok));
         let report = check_history(&history.event(committed(Some(1), 80)).finish());
         let violation = &report.invariant(Invariant::CommittedOffsets).anomalies[0];
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_fetched_before_its_commit_or_after_a_rejected_commit_is_a_violation() {
+    fn offset_fetch_returning_an_offset_from_a_later_or_rejected_commit_is_a_violation() {
         let returned = |outcome, at| {
             let history = history().event(commit(2, 70, outcome));
             result(history.event(committed(Some(2), at)))

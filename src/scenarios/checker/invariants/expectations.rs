@@ -8,7 +8,8 @@ use crate::scenarios::history::{
     Expectation, ExpectationResult, History, NodeChange, NodeEvent, extension,
 };
 
-/// Reports each expectation that was not met.
+/// Reports a violation for each assertion (expectation) that the scenario recorded as failed. An assertion that was not
+/// evaluated, or that timed out because the machine was slow, is reported as missing evidence instead.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
     for expectation in &history.expectations {
@@ -77,7 +78,7 @@ mod tests {
     };
 
     #[test]
-    fn an_unmet_expectation_is_a_violation_and_an_unobserved_one_is_inconclusive() {
+    fn the_check_passes_only_if_every_scenario_assertion_was_observed_to_hold() {
         let result = |history: HistoryBuilder| history.result(Invariant::Expectations);
         let why = || String::from("it took 6 s");
         let kept = || HistoryBuilder::new().event(promise(ExpectationResult::Satisfied));
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_missed_during_a_machine_stall_is_inconclusive() {
+    fn the_check_is_inconclusive_if_a_deadline_was_missed_while_the_host_stalled() {
         let with_delay = |length| {
             let (at, of) = (Micros(12_000_000), DelaySource::Timer);
             let missed = Expectation {

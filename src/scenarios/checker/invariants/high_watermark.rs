@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn an_increasing_high_watermark_passes() {
+    fn the_checker_accepts_a_high_watermark_that_never_decreases() {
         let history = HistoryBuilder::new()
             .event(reported(10, 3))
             .event(reported(20, 3))
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_high_watermark_must_not_fall_in_one_process() {
+    fn the_check_fails_if_a_high_watermark_decreases_without_a_node_restart() {
         let other_client = Event::Read(Read {
             client: ClientId(8),
             ..read(0, 150, 2, &[])
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_high_watermark_must_not_fall_for_one_client() {
+    fn the_high_watermark_check_fails_if_the_same_client_sees_it_decrease() {
         let history = HistoryBuilder::new().event(reported(10, 3));
         let other = Read {
             client: ClientId(8),
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_high_watermark_must_exceed_the_offsets_acked_by_the_same_broker_process() {
+    fn the_checker_reports_a_broker_whose_high_watermark_excludes_a_record_that_it_acked() {
         let history = || HistoryBuilder::new().acked(1, 4);
         assert_eq!(
             result(history().event(reported(50, 5))),
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_offset_from_list_offsets_must_exceed_the_offsets_acked_by_other_brokers() {
+    fn the_check_fails_if_the_end_offset_from_list_offsets_excludes_an_acked_record() {
         let listed = |end, at| {
             let response = LogEnd {
                 sent: Micros(at),
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acked_offset_must_not_be_out_of_range() {
+    fn an_offset_out_of_range_error_within_the_acked_part_of_the_log_is_a_violation() {
         let refused = |offset, at| {
             Event::Read(Read {
                 answer: ReadAnswer::Error {

@@ -11,7 +11,8 @@ use crate::scenarios::checker::facts::{HistoryIndex, Watermarks};
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{Micros, TransactionOutcome};
 
-/// Reports last stable offsets that contradict the recorded transactions.
+/// Checks the last stable offsets that brokers returned against the transactions of the test run, and adds each
+/// contradiction to `findings`.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let transactions = transactions(facts);
     // Apache Kafka reads the offsets of a response one after the other, and they may go back.
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_last_stable_offset_held_without_an_open_transaction_is_a_violation() {
+    fn a_last_stable_offset_that_lags_although_no_transaction_is_open_is_a_violation() {
         for last_stable in [0, 2, 4] {
             assert_eq!(
                 result(&history(&[(120, last_stable)])),
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_stable_offset_may_fall_only_if_the_engine_lets_the_high_watermark_fall() {
+    fn a_falling_last_stable_offset_is_a_violation_unless_the_high_watermark_may_fall_too() {
         let mut history = history(&[(120, 3), (130, 1)]);
         assert_eq!(result(&history), Failed);
         let (invariant, why) = (Invariant::HighWatermark, String::new());

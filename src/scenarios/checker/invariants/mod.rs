@@ -25,7 +25,8 @@ use super::findings::ViolationLog;
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{Micros, Records};
 
-/// Checks the history against one invariant, and adds violations and missing evidence to `findings`.
+/// Checks the recorded history of a run against one invariant. Adds each violation to `findings`, and also notes there
+/// if the history has too little data to decide.
 pub fn check(invariant: Invariant, facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let check = match invariant {
         Invariant::AckedIsDurable => acked_is_durable::check,
@@ -150,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn largest_before_uses_only_offsets_known_strictly_before_each_start_time() {
+    fn each_request_is_paired_with_the_largest_offset_known_strictly_before_it_started() {
         let known = |at, offset, place| KnownSince::new(Micros(at), offset, place);
         let starts = vec![(Micros(9), 2), (Micros(1), 0), (Micros(5), 1)];
         let known = vec![known(1, 7, 0), known(5, 9, 1), known(6, 8, 2)];

@@ -18,8 +18,8 @@ const SEQUENCE_ERRORS: [i16; 3] = [45, FENCED, 59];
 /// INVALID_PRODUCER_EPOCH. A transactional producer gets it when a successor has fenced it.
 const FENCED: i16 = 47;
 
-/// Reports values with more copies than allowed, and batches that were rejected although their
-/// sequence number directly follows the previous batch.
+/// Reports records that are stored more often than retries without idempotence can explain. Also reports batches that a
+/// broker rejected although they had the next sequence number.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     wrong_rejections(facts, findings);
     let found = facts.sent.iter().filter(|sent| sent.found.is_some());
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_acked_with_the_original_offset_passes() {
+    fn the_duplicate_check_passes_if_a_retried_batch_is_acked_with_its_original_offset() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 0 }));
         assert_eq!(result(history.copies(&[1])), InvariantResult::Passed);
@@ -190,14 +190,14 @@ mod tests {
     }
 
     #[test]
-    fn an_idempotent_value_stored_twice_is_a_violation() {
+    fn the_check_fails_if_a_record_of_an_idempotent_producer_is_stored_twice() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 1 }));
         assert_eq!(result(history.copies(&[1, 1])), InvariantResult::Failed);
     }
 
     #[test]
-    fn a_sequence_number_may_be_rejected_only_after_a_gap() {
+    fn the_checker_allows_an_out_of_order_sequence_error_only_after_a_sequence_gap() {
         let refused = |value, at| idempotent(value, at, ProduceOutcome::Failed { code: 45 });
         let first =
             || HistoryBuilder::new().send(idempotent(0, 10, ProduceOutcome::Ok { base: 0 }));
@@ -240,14 +240,14 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_moved_after_its_ack_is_a_violation() {
+    fn a_record_stored_at_a_different_offset_than_its_ack_reported_is_a_violation() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, ProduceOutcome::Ok { base: 0 }));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 1 }));
         assert_eq!(result(history.copies(&[2, 1])), InvariantResult::Failed);
     }
 
     #[test]
-    fn copies_without_idempotence_are_limited_by_the_number_of_attempts() {
+    fn the_check_fails_if_a_non_idempotent_record_is_stored_more_often_than_it_was_sent() {
         let acked = || plain(1, 20, ProduceOutcome::Ok { base: 1 });
         let once = HistoryBuilder::new().send(acked());
         assert_eq!(result(once.copies(&[1, 1])), InvariantResult::Failed);

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_a_produced_value_passes() {
+    fn the_phantom_record_check_passes_if_every_consumed_value_was_produced() {
         let history = HistoryBuilder::new().acked(1, 0).send(plain(2, 20, lost()));
         assert_eq!(
             result(history.read(0, 40, &[(0, 1), (1, 2)])),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_partition_is_a_violation() {
+    fn reading_a_record_that_was_produced_to_another_partition_is_a_violation() {
         let astray = Read {
             partition: THERE,
             ..read(0, 50, 1, &[(0, 1)])
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unrecognized_record_is_a_violation() {
+    fn the_check_fails_if_a_consumer_reads_a_record_that_is_corrupt_or_was_never_produced() {
         for kind in [UnexpectedKind::Corrupt, UnexpectedKind::Foreign] {
             let history = HistoryBuilder::new()
                 .acked(1, 0)
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_phantom_record_in_a_truncated_history_is_inconclusive() {
+    fn the_check_is_inconclusive_if_a_truncated_history_lacks_the_write_of_a_read_record() {
         let mut reported = HistoryBuilder::new()
             .acked(1, 0)
             .read(0, 50, &[(0, 1), (1, 2)])
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_was_read_after_its_rejection_and_before_its_retry_is_a_violation() {
+    fn the_checker_reports_a_rejected_record_that_was_read_before_the_producer_resent_it() {
         let rejected = plain(1, 10, ProduceOutcome::Failed { code: 19 });
         let history = HistoryBuilder::new().send(rejected).read(0, 20, &[(0, 1)]);
         let retry = plain(1, 30, ProduceOutcome::Ok { base: 0 });
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_violation_for_a_rejected_value_says_that_it_was_rejected() {
+    fn the_checker_mentions_the_rejection_when_it_finds_a_rejected_record_in_the_log() {
         let rejected = plain(1, 10, ProduceOutcome::Failed { code: 29 });
         let history = HistoryBuilder::new().send(rejected).copies(&[1]);
         let text = history.violation(Invariant::NoPhantomRecords).what;

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_with_a_new_epoch_passes() {
+    fn the_check_passes_if_the_leader_changes_together_with_the_leader_epoch() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_leader_may_ack_a_retried_batch() {
+    fn the_checker_allows_a_new_leader_to_ack_a_retry_of_a_batch_sent_to_the_old_leader() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, ProduceOutcome::Ok { base: 0 }));
         let history = history.send(idempotent(2, 20, lost()));
         let history = history.send(by(2, idempotent(2, 30, ProduceOutcome::Ok { base: 1 })));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_has_the_same_epoch_in_each_response() {
+    fn fetching_the_same_record_with_two_different_leader_epochs_is_a_violation() {
         let with_epoch = |epoch| {
             let mut read = read(0, 50, 1, &[(0, 1)]);
             if let ReadAnswer::Records { records, .. } = &mut read.answer {
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_of_only_retried_batches_passes_if_metadata_names_the_leader() {
+    fn the_one_leader_per_epoch_check_can_pass_even_if_every_batch_was_retried() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 0 }));
         let history = history.event(Event::Metadata(metadata(1, 1, 1)));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_record_has_the_same_epoch_in_each_response() {
+    fn two_leader_epochs_for_one_record_are_a_violation_even_after_retention_deleted_it() {
         let with_epochs = |epochs: [i32; 2]| {
             let mut log = copy(1, &[1, 2]);
             log.records.epochs = vec![LeaderEpochStart(1, 2)];
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_beyond_the_final_log_does_not_count_as_a_second_leader_of_the_last_epoch() {
+    fn the_check_assigns_no_leader_epoch_to_an_acked_offset_beyond_the_final_log_end() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(result(history.copies(&[1])), InvariantResult::Passed);

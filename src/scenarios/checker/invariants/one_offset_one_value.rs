@@ -5,7 +5,7 @@
 use crate::scenarios::checker::facts::{ContentKind, ContentsByOffset, HistoryIndex};
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 
-/// Reports each offset with two values.
+/// Reports a violation for each partition offset at which two different record values were observed.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let present = facts.offsets.iter().map(ContentsByOffset::present);
     findings.examined = present.map(|offsets| offsets.len() as u64).sum();
@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn matching_acks_fetches_and_replicas_pass() {
+    fn the_check_passes_if_acks_fetches_and_replicas_agree_on_the_value_at_each_offset() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .read(0, 20, &[(0, 1)])
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn two_acks_at_one_offset_are_a_violation() {
+    fn the_checker_reports_two_different_records_acked_at_the_same_offset() {
         assert_eq!(
             result(HistoryBuilder::new().acked(1, 0).acked(2, 0)),
             InvariantResult::Failed
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_of_a_different_value_at_an_offset_is_a_violation() {
+    fn the_checker_reports_a_fetched_value_that_differs_from_the_one_acked_at_its_offset() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);
         assert_eq!(
             result(history.read(0, 90, &[(0, 2)]).copies(&[1, 2])),
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unrecognized_record_counts_as_a_different_value() {
+    fn reading_a_corrupt_record_at_the_offset_of_an_acked_record_is_a_violation() {
         let history = HistoryBuilder::new().acked(1, 0).copies(&[1]);
         let corrupt = Event::Read(unexpected(0, 50, UnexpectedKind::Corrupt));
         assert_eq!(result(history.event(corrupt)), InvariantResult::Failed);

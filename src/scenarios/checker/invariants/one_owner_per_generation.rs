@@ -130,13 +130,13 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_changes_only_with_the_generation() {
+    fn two_members_owning_a_partition_in_the_same_group_generation_is_a_violation() {
         assert_eq!(result(2, 60), InvariantResult::Passed);
         assert_eq!(result(1, 60), InvariantResult::Failed);
     }
 
     #[test]
-    fn a_commit_of_an_ended_generation_is_not_accepted() {
+    fn the_check_fails_if_an_offset_commit_from_an_old_group_generation_is_accepted() {
         assert_eq!(result(2, 40), InvariantResult::Failed);
     }
 }

@@ -291,14 +291,14 @@ mod tests {
     }
 
     #[test]
-    fn offsets_in_the_order_of_sends_pass() {
+    fn the_order_check_passes_if_offsets_increase_in_the_order_that_records_were_sent() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 5);
         assert_eq!(result(history.copies(&[1, 2])), InvariantResult::Passed);
         assert_eq!(result(HistoryBuilder::new()), InvariantResult::Unknown);
     }
 
     #[test]
-    fn order_is_required_within_a_connection_but_not_across_connections() {
+    fn non_idempotent_records_must_keep_their_send_order_only_within_one_connection() {
         let later = slow(plain(2, 20, ProduceOutcome::Ok { base: 0 }));
         let earlier = slow(plain(1, 10, ProduceOutcome::Ok { base: 1 }));
         let other = ProduceAttempt {
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idempotent_producer_keeps_its_order_over_connections() {
+    fn the_check_fails_if_idempotent_records_are_reordered_even_across_connections() {
         let later = slow(idempotent(2, 20, ProduceOutcome::Ok { base: 0 }));
         let earlier = ProduceAttempt {
             connection: 2,
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retried_batch_is_ordered_by_its_first_attempt() {
+    fn the_order_check_uses_the_first_send_time_of_a_retried_batch() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 1 }));
         let history = history.send(idempotent(1, 30, ProduceOutcome::Ok { base: 0 }));
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_acked_before_another_is_sent_has_the_lower_offset() {
+    fn a_record_sent_after_an_ack_must_get_a_higher_offset_than_the_acked_record() {
         let first = ProduceAttempt {
             client: ClientId(2),
             ..plain(1, 10, ProduceOutcome::Ok { base: 5 })
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_continues_at_its_position_passes() {
+    fn the_order_check_passes_if_each_fetch_continues_where_the_previous_one_ended() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 3);
         let history = history
             .read(0, 100, &[(0, 1)])
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_assignment_may_start_at_any_offset() {
+    fn the_order_check_lets_a_consumer_rewind_after_a_new_partition_assignment() {
         let again = Read {
             assignment: AssignmentId::Own(1),
             ..read(0, 120, 2, &[(0, 1), (1, 2)])
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_final_replica_read_that_repeats_an_offset_is_a_violation() {
+    fn a_replica_that_returns_an_offset_twice_at_the_end_of_a_run_is_a_violation() {
         let mut repeated = copy(1, &[1, 2]);
         repeated.records.push(1, ValueId(2));
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_was_acked_without_an_offset_keeps_its_order() {
+    fn the_order_check_detects_a_reordered_batch_even_if_its_ack_had_no_offset() {
         let duplicate = ProduceOutcome::OkWithoutOffset { code: 46 };
         let history = HistoryBuilder::new().send(idempotent(1, 10, duplicate));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 0 }));
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_read_of_a_replica_skips_no_record() {
+    fn the_order_check_fails_if_one_of_two_reads_of_a_replica_skips_a_record() {
         let without = |dropped| {
             let mut read = copy(1, &[1, 2, 3]);
             read.records.values.clear();
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn the_violation_for_a_consumer_that_goes_back_names_both_offsets() {
+    fn the_order_check_reports_both_offsets_when_a_consumer_moves_backward() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)

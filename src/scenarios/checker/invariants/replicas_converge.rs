@@ -6,8 +6,8 @@ use crate::scenarios::checker::facts::{ContentId, HistoryIndex};
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::ReplicaRead;
 
-/// Reports replicas that differ from the first one of their partition, and replicas that were not
-/// read completely.
+/// Checks that all replicas of each partition have the same log at the end of the run. Reports replicas that differ or
+/// could not be read to their end.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     if facts.history.healed.is_none() {
         // Replicas may differ until all faults are healed, and this history ends before that.
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_replicas_pass() {
+    fn the_convergence_check_passes_if_all_replicas_have_the_same_records() {
         assert_eq!(
             result(HistoryBuilder::new().copies(&[1, 2])),
             InvariantResult::Passed
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_may_lack_expired_records() {
+    fn the_convergence_check_allows_a_replica_to_lack_records_before_its_log_start_offset() {
         let mut later = copy(3, &[1, 2]);
         later.log_start = 1;
         later.hash = 4;
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn replica_reads_from_before_healing_are_ignored() {
+    fn the_convergence_check_ignores_replica_reads_made_before_all_faults_ended() {
         let early = ReplicaRead {
             began: Micros(1),
             ended: Micros(2),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_of_an_unhealed_cluster_are_inconclusive() {
+    fn the_convergence_check_is_inconclusive_if_replicas_differ_before_faults_are_healed() {
         let differ = || HistoryBuilder::unhealed().copy(1, &[1, 2]).copy(2, &[1]);
         assert_eq!(result(differ()), InvariantResult::Unknown);
         let result = |history| {
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_of_the_same_records_must_have_the_same_hash() {
+    fn the_checker_reports_replica_reads_of_the_same_offsets_whose_hashes_differ() {
         let with_hashes = |reads: [(u64, u64); 2]| {
             let mut history = HistoryBuilder::new().copy(1, &[1, 2]);
             for (node, hash) in reads {

@@ -9,8 +9,8 @@ use crate::scenarios::checker::facts::HistoryIndex;
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{History, SearchRead, TopicPartition, ValueId};
 
-/// Reports hits that are not in the log or are found twice, and records that a node does not find at
-/// the end.
+/// Checks search results against the partition logs. Reports duplicate hits, hits that are not in the log, and records
+/// that a node's search misses at the end of the run.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for partition in &facts.partitions {
         let all = facts.history.searches.iter();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn finding_each_acked_record_once_passes() {
+    fn the_search_check_passes_if_a_search_returns_each_acked_record_once() {
         assert_eq!(
             result(vec![search(Some(2), &[(0, 1), (1, 2)])]),
             InvariantResult::Passed
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_final_search_must_find_all_records() {
+    fn the_checker_requires_complete_results_only_from_the_search_at_the_end_of_a_run() {
         let (some, all) = (search(None, &[(1, 2)]), search(Some(2), &[(0, 1), (1, 2)]));
         assert_eq!(result(vec![some.clone(), all]), InvariantResult::Passed);
         assert_eq!(
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hit_that_the_log_does_not_hold_is_a_violation_at_any_time() {
+    fn the_search_check_fails_if_a_search_returns_a_record_that_is_not_in_the_log() {
         assert_eq!(
             result(vec![search(None, &[(1, 1)])]),
             InvariantResult::Failed
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_never_completes_the_final_search_is_a_violation() {
+    fn the_search_check_fails_if_a_node_returns_only_partial_results_at_the_end_of_a_run() {
         let late = SearchRead {
             unread: Some(String::from("1 of 3 shards failed")),
             ..search(Some(2), &[(0, 1), (1, 2)])
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_without_searches_or_replica_reads_is_inconclusive() {
+    fn the_search_check_is_inconclusive_without_both_search_results_and_replica_logs() {
         assert_eq!(result(Vec::new()), InvariantResult::Unknown);
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.event(Event::Search(search(None, &[(0, 1)])));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_hit_or_a_hit_on_an_unsent_record_is_a_violation_before_the_final_search() {
+    fn the_check_fails_if_a_mid_run_search_finds_a_record_twice_or_before_it_was_sent() {
         let early = SearchRead {
             sent: Micros(1),
             answered: Micros(2),

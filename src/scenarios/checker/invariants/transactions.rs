@@ -16,8 +16,8 @@ use crate::scenarios::history::{
     TransactionOutcome,
 };
 
-/// Reports records that were returned with `read_committed` although their transaction was aborted
-/// or still open, one for each transaction and node.
+/// Reports `read_committed` fetches that returned records of an aborted or still open transaction. Reports at most one
+/// violation per transaction and node.
 pub fn check_reads(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut reported = HashSet::new();
     for read in &facts.history.stable_reads {
@@ -187,7 +187,8 @@ fn fenced(transactions: &[Transaction]) -> BTreeMap<ClientId, Micros> {
     successors.map(|pair| (pair[0].2, pair[1].1)).collect()
 }
 
-/// Reports records that committed transactions processed twice or not at all.
+/// Checks exactly-once processing: reports each input record that was processed by several committed transactions, or
+/// by none.
 pub fn check_processing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut inputs: BTreeMap<TopicPartition, Vec<&Transaction>> = BTreeMap::new();
     for (transaction, visibility) in facts.transactions.all(facts.history) {
@@ -339,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn only_committed_records_may_be_read() {
+    fn the_read_committed_check_fails_on_a_record_of_an_open_or_aborted_transaction() {
         let result = |history: HistoryBuilder| history.result(Invariant::ReadCommitted);
         let committed = || first(TransactionOutcome::Committed);
         assert_eq!(
@@ -376,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_may_write_until_it_is_fenced() {
+    fn the_fencing_check_reports_an_old_producers_write_only_if_it_follows_the_fencing() {
         let result = |history: HistoryBuilder| history.result(Invariant::FencedProducers);
         let both = |at| {
             let history = transact(first(unknown()), (2, 2, 210), unknown());
@@ -391,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn an_input_record_processed_twice_or_skipped_is_a_violation() {
+    fn the_exactly_once_check_fails_if_an_input_record_is_processed_twice_or_skipped() {
         let result = |history: HistoryBuilder| history.result(Invariant::ExactlyOnce);
         let committed = TransactionOutcome::Committed;
         let two = |second| {
@@ -413,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_final_read_is_inconclusive_if_a_commit_got_no_response() {
+    fn the_atomicity_check_is_inconclusive_on_a_partly_read_log_with_an_unanswered_commit() {
         let mut history = read(first(TransactionOutcome::Committed), 200, &[0, 1]).finish();
         history.stable_reads[0].unread =
             Some(String::from("it serves records up to offset 1 only"));
@@ -428,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_names_the_transaction() {
+    fn a_read_committed_violation_lists_the_aborted_transaction_as_evidence() {
         let history = read(first(TransactionOutcome::Aborted), 200, &[0, 1]).finish();
         let report = check_history(&history);
         let violation = &report.invariant(Invariant::ReadCommitted).anomalies[0];
@@ -446,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn the_violation_for_a_write_of_a_fenced_producer_has_its_offset() {
+    fn the_checker_reports_the_offset_at_which_a_fenced_producer_wrote() {
         let history = transact(first(unknown()), (2, 2, 210), unknown());
         let history = transact(history, (1, 4, 250), unknown()).copies(&[0, 1, 2, 3, 4, 5]);
         assert_eq!(

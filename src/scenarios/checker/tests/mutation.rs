@@ -169,7 +169,7 @@ const MUTATIONS: [(&str, Invariant, Spoil); 36] = [
 ];
 
 #[test]
-fn every_mutation_is_caught_by_its_invariant() {
+fn each_defect_injected_into_a_valid_history_fails_the_expected_invariant_check() {
     for (name, invariant, spoil) in MUTATIONS {
         let mut spoilt = 0;
         for seed in SEEDS {

@@ -72,7 +72,7 @@ fn outage() -> HistoryBuilder {
 }
 
 #[test]
-fn an_ack_gap_at_the_start_middle_or_end_of_the_load_is_a_violation() {
+fn the_progress_check_fails_on_a_long_period_without_acks_anywhere_in_the_run() {
     assert_eq!(result(ran(acks(&[500, 1_000]), PRODUCER, 1_500)), Passed);
     for (times, until) in [([700, 1_000], 1_000), ([100, 800], 800), ([100, 200], 900)] {
         assert_eq!(
@@ -84,7 +84,7 @@ fn an_ack_gap_at_the_start_middle_or_end_of_the_load_is_a_violation() {
 }
 
 #[test]
-fn acks_of_other_producers_or_partitions_do_not_end_an_ack_gap() {
+fn the_progress_check_detects_a_stall_even_if_other_producers_or_partitions_get_acks() {
     for (client, partition) in [(ClientId(2), HERE), (ClientId(1), THERE)] {
         let ack = plain(7, ms(500).0, ProduceOutcome::Ok { base: 7 });
         let other = ProduceAttempt {
@@ -100,7 +100,7 @@ fn acks_of_other_producers_or_partitions_do_not_end_an_ack_gap() {
 }
 
 #[test]
-fn a_client_that_is_stopped_while_it_waits_does_not_pass() {
+fn the_progress_check_does_not_pass_if_a_client_stops_while_awaiting_acks_or_records() {
     let unacked = acks(&[100]).send(plain(1, ms(200).0, lost()));
     assert_eq!(result(ran(unacked, PRODUCER, 300)), Unknown);
     let behind = |until| {
@@ -114,7 +114,7 @@ fn a_client_that_is_stopped_while_it_waits_does_not_pass() {
 }
 
 #[test]
-fn a_consumer_gap_counts_only_while_unread_records_exist() {
+fn the_progress_check_counts_a_consumer_as_stalled_only_while_it_has_unread_records() {
     let second_read_at = |at| {
         let history = acks(&[100, 5_000]).read(0, ms(150).0, &[(0, 0)]);
         let empty = Event::Read(read(1, ms(6_000).0, 2, &[]));
@@ -131,7 +131,7 @@ fn a_consumer_gap_counts_only_while_unread_records_exist() {
 }
 
 #[test]
-fn a_client_without_a_recorded_request_is_inconclusive() {
+fn the_progress_check_is_inconclusive_if_a_client_has_no_recorded_request() {
     assert_eq!(result(ran(acks(&[100]), CONSUMER, 9_000)), Unknown);
 }
 
@@ -145,7 +145,7 @@ fn group(commits: [(u64, CommitOutcome); 2]) -> HistoryBuilder {
 }
 
 #[test]
-fn an_unanswered_offset_commit_counts_as_progress_only_if_it_is_the_last_and_was_stored() {
+fn the_progress_check_counts_an_unanswered_commit_only_if_it_came_last_and_was_stored() {
     let unknown = || CommitOutcome::Unknown { why: String::new() };
     let stored = || committed(Some(2), ms(21_000).0);
     let last_lost = || group([(200, CommitOutcome::Ok), (300, unknown())]);
@@ -158,7 +158,7 @@ fn an_unanswered_offset_commit_counts_as_progress_only_if_it_is_the_last_and_was
 }
 
 #[test]
-fn the_gap_limit_includes_the_session_timeout_only_after_a_member_is_lost() {
+fn the_checker_lets_a_group_stall_for_a_session_timeout_only_after_it_loses_a_member() {
     let late = |at| group([(200, CommitOutcome::Ok), (at, CommitOutcome::Ok)]);
     let member = |topic| {
         let (at, session_timeout) = (ms(250), ms(6_000));
@@ -187,7 +187,7 @@ fn the_gap_limit_includes_the_session_timeout_only_after_a_member_is_lost() {
 }
 
 #[test]
-fn only_time_without_a_majority_is_subtracted_from_an_ack_gap() {
+fn the_progress_check_excuses_missing_acks_only_while_a_majority_of_nodes_is_down() {
     let killed = |nodes: usize, until| {
         let fault = FaultNumber(0);
         let history = outage().event(Event::FaultBegan(FaultBegan {
@@ -209,7 +209,7 @@ fn only_time_without_a_majority_is_subtracted_from_an_ack_gap() {
 }
 
 #[test]
-fn an_exemption_from_the_gap_limit_applies_only_to_its_clients_and_reports_its_reason() {
+fn a_scenario_can_exempt_selected_clients_from_the_progress_check() {
     let excepted = |only| {
         let (began, ended, why) = (ms(200), ms(3_000), String::from("a reason"));
         report(outage().event(Event::GapException(GapException {
@@ -233,7 +233,7 @@ fn an_exemption_from_the_gap_limit_applies_only_to_its_clients_and_reports_its_r
 }
 
 #[test]
-fn machine_stalls_extend_the_gap_limit_up_to_five_seconds() {
+fn the_progress_check_tolerates_a_longer_outage_if_the_host_stalled_during_it() {
     let delayed = |of, at, length| {
         let (at, length) = (ms(at), ms(length));
         result(outage().event(Event::MachineDelay(MachineDelay { at, of, length })))
@@ -250,7 +250,7 @@ fn machine_stalls_extend_the_gap_limit_up_to_five_seconds() {
 }
 
 #[test]
-fn a_consumer_must_get_a_record_whose_ack_has_no_offset() {
+fn the_progress_check_fails_if_a_consumer_misses_a_record_acked_without_an_offset() {
     let ack = plain(1, ms(200).0, ProduceOutcome::OkWithoutOffset { code: 46 });
     let history = acks(&[100]).send(ack).read(0, ms(150).0, &[(0, 0)]);
     assert_eq!(
@@ -260,7 +260,7 @@ fn a_consumer_must_get_a_record_whose_ack_has_no_offset() {
 }
 
 #[test]
-fn a_group_must_read_even_if_another_consumer_does() {
+fn the_progress_check_fails_a_stalled_consumer_group_even_if_another_consumer_advances() {
     let history = || {
         let history = acks(&[100, 110]).event(group_read(0, ms(150).0, &[(0, 0)]));
         ran(
@@ -277,7 +277,7 @@ fn a_group_must_read_even_if_another_consumer_does() {
 }
 
 #[test]
-fn a_partition_without_its_required_clients_is_inconclusive() {
+fn the_progress_check_is_inconclusive_if_a_required_client_did_not_run_on_a_partition() {
     let needing_producers = |history: HistoryBuilder| {
         let mut history = ran(history, PRODUCER, 100).finish();
         history.header.minimum.clients = vec![(ClientKind::PlainProducer, HERE.0)];
@@ -292,7 +292,7 @@ fn a_partition_without_its_required_clients_is_inconclusive() {
 }
 
 #[test]
-fn a_consumer_that_stops_before_the_load_ends_is_inconclusive() {
+fn the_progress_check_is_inconclusive_if_a_consumer_stops_before_the_producers_do() {
     let consumer_until = |until| {
         let history = acks(&[100, 500])
             .read(0, ms(150).0, &[(0, 0)])
@@ -308,7 +308,7 @@ fn a_consumer_that_stops_before_the_load_ends_is_inconclusive() {
 }
 
 #[test]
-fn gaps_in_an_interrupted_run_are_inconclusive() {
+fn the_progress_check_is_inconclusive_about_an_outage_if_the_run_was_interrupted() {
     assert_eq!(
         report_of(outage().ended(EndReason::Interrupted)).result,
         Unknown
@@ -316,7 +316,7 @@ fn gaps_in_an_interrupted_run_are_inconclusive() {
 }
 
 #[test]
-fn a_consumer_of_one_replica_may_stall_only_while_that_node_is_down() {
+fn the_progress_check_excuses_a_stalled_consumer_only_while_its_broker_is_down() {
     let starving_with_a_kill_of = |killed: NodeId, (ready, read_at): (u64, u64)| {
         let (node, fault) = (NODES[0], FaultNumber(0));
         let stable = |at, records: &[(i64, u64)]| {
@@ -383,7 +383,7 @@ fn lacks(history: HistoryBuilder, kind: ClientKind) -> bool {
 }
 
 #[test]
-fn an_ack_after_a_producer_stops_does_not_report_the_producer_as_missing() {
+fn the_progress_check_counts_a_producer_as_present_if_its_last_ack_follows_its_stop() {
     assert!(!lacks(
         ran(acks(&[100, 300]), PRODUCER, 200),
         ClientKind::PlainProducer
@@ -391,7 +391,7 @@ fn an_ack_after_a_producer_stops_does_not_report_the_producer_as_missing() {
 }
 
 #[test]
-fn each_replica_needs_its_own_read_committed_consumer() {
+fn the_progress_check_requires_a_read_committed_consumer_on_every_replica() {
     let on = |nodes: &[NodeId]| {
         nodes.iter().fold(acks(&[100]), |history, node| {
             ran(history, LoadClient::ReadCommitted(*node), 200)
@@ -408,7 +408,7 @@ fn a_consumer_that_never_receives_the_first_acked_record_is_a_violation() {
 }
 
 #[test]
-fn losing_a_member_before_the_load_extends_the_time_limit_only_for_the_first_group_read() {
+fn the_progress_check_allows_extra_time_only_for_the_first_read_after_a_consumer_dies() {
     let with_reads_at = |first, second| {
         let member = MemberLost {
             at: ms(0),

@@ -17,7 +17,7 @@ fn unknown(history: &History, reason: &str) {
 }
 
 #[test]
-fn the_checker_passes_generated_histories_without_violations() {
+fn the_checker_finds_no_violation_in_randomly_generated_correct_histories() {
     for seed in 0..200 {
         let shape = Shape {
             partitions: 1 + seed as u32 % 4,
@@ -57,7 +57,7 @@ fn a_history_gets_the_same_verdict_after_it_is_written_and_read_back() {
 }
 
 #[test]
-fn too_few_acks_are_inconclusive() {
+fn the_verdict_is_inconclusive_if_too_few_records_were_acked() {
     let claimed = |claimed| Shape {
         claimed,
         ..Shape::SMALL
@@ -69,7 +69,7 @@ fn too_few_acks_are_inconclusive() {
 }
 
 #[test]
-fn too_few_records_to_seal_segments_are_inconclusive() {
+fn the_verdict_is_inconclusive_if_a_run_wrote_too_few_records_to_roll_segments() {
     let mut history = clean(1, Shape::SMALL);
     history.header.minimum.each = 1;
     assert_eq!(check_history(&history).verdict, Verdict::Passed);
@@ -78,7 +78,7 @@ fn too_few_records_to_seal_segments_are_inconclusive() {
 }
 
 #[test]
-fn a_phase_without_quorum_needs_no_acks() {
+fn the_checker_requires_no_acked_records_while_the_cluster_has_no_quorum() {
     let mut history = clean(1, Shape::SMALL);
     let (from, to) = (history.phases[1].at, history.phases[2].at);
     for attempt in &mut history.attempts {
@@ -97,7 +97,7 @@ fn a_phase_without_quorum_needs_no_acks() {
 }
 
 #[test]
-fn a_missing_phase_is_inconclusive() {
+fn the_verdict_is_inconclusive_if_the_history_lacks_the_phase_after_the_fault() {
     let mut history = clean(1, Shape::SMALL);
     history.phases.retain(|mark| mark.phase != Phase::After);
     unknown(&history, "no phase after the fault");
@@ -113,7 +113,7 @@ fn a_run_is_inconclusive_if_a_required_fault_is_missing_or_had_no_observed_effec
 }
 
 #[test]
-fn a_required_leader_change_must_be_observed() {
+fn the_verdict_is_unknown_if_a_scenario_requires_a_leader_change_and_none_is_seen() {
     let mut history = clean(1, Shape::SMALL);
     let healed = history.healed.unwrap();
     history.metadata.retain(|seen| seen.at >= healed);
@@ -121,7 +121,7 @@ fn a_required_leader_change_must_be_observed() {
 }
 
 #[test]
-fn unhealed_faults_are_inconclusive() {
+fn the_verdict_is_inconclusive_if_the_run_never_ended_its_injected_faults() {
     let mut history = clean(1, Shape::SMALL);
     history.healed = None;
     unknown(&history, "the faults were not healed");
@@ -139,7 +139,7 @@ fn an_interrupted_scenario_is_inconclusive() {
 }
 
 #[test]
-fn an_invariant_without_evidence_is_inconclusive_unless_it_is_skipped() {
+fn an_invariant_check_without_events_to_check_is_inconclusive_unless_it_is_skipped() {
     let mut history = clean(1, Shape::SMALL);
     history.commits.clear();
     history.committed.clear();
@@ -161,7 +161,7 @@ fn an_invariant_without_evidence_is_inconclusive_unless_it_is_skipped() {
 }
 
 #[test]
-fn a_history_without_records_has_no_counts() {
+fn the_checker_reports_empty_record_counts_if_nothing_was_produced_or_read() {
     let mut history = clean(1, Shape::SMALL);
     history.replicas.clear();
     history.attempts.clear();

@@ -224,12 +224,12 @@ fn failover() -> TestHistory {
 }
 
 #[test]
-fn a_metric_without_events_is_not_measured() {
+fn an_empty_history_yields_no_metrics() {
     assert_eq!(TestHistory::new().measure(), Metrics::default());
 }
 
 #[test]
-fn formation_time_runs_from_the_first_spawn_to_the_first_formed_milestone() {
+fn cluster_formation_time_runs_from_the_first_node_spawn_until_the_cluster_is_ready() {
     let history = TestHistory::new().spawned(7, 2).spawned(5, 1);
     assert_eq!(history.measure().measured(Metric::Formation), None);
     let history = history
@@ -242,7 +242,7 @@ fn formation_time_runs_from_the_first_spawn_to_the_first_formed_milestone() {
 }
 
 #[test]
-fn an_election_ends_when_a_survivor_names_another_leader_of_a_later_epoch() {
+fn the_election_time_ends_when_a_surviving_node_reports_a_new_leader_in_a_later_epoch() {
     let history = failover()
         .reported(110, 2, 1, 4, &[1, 2, 3])
         .reported(120, 1, 2, 5, &[2])
@@ -257,12 +257,12 @@ fn an_election_ends_when_a_survivor_names_another_leader_of_a_later_epoch() {
 }
 
 #[test]
-fn an_unobserved_election_is_not_measured() {
+fn no_election_time_is_reported_if_the_run_recorded_no_election() {
     assert_eq!(failover().measure().measured(Metric::Election), None);
 }
 
 #[test]
-fn failover_ends_with_the_new_leaders_first_ack() {
+fn the_measured_failover_time_ends_with_the_new_leaders_first_ack() {
     let history = failover().acks(&[160, 165, 1150, 9000], 2);
     // The longer gaps after the failover have other causes.
     assert_eq!(
@@ -279,7 +279,7 @@ fn failover_ends_with_the_new_leaders_first_ack() {
 }
 
 #[test]
-fn a_late_ack_of_the_old_leader_does_not_end_the_failover() {
+fn the_measured_failover_time_does_not_end_at_a_late_ack_from_the_old_leader() {
     let history = failover().ack(105, 1);
     assert_eq!(history.measure().measured(Metric::Failover), None);
     let history = history.ack(150, 3);
@@ -290,7 +290,7 @@ fn a_late_ack_of_the_old_leader_does_not_end_the_failover() {
 }
 
 #[test]
-fn the_longest_gap_counts_time_after_the_last_ack_only_if_requests_failed() {
+fn the_longest_outage_metric_includes_time_after_the_last_ack_only_if_requests_failed() {
     let gap = |history: &TestHistory| span(history.measure().measured(Metric::LongestGap));
     let history = failover().acks(&[120], 2).producing(1, 130);
     assert_eq!(gap(&history), Some((40, 90)));
@@ -315,7 +315,7 @@ fn killing_a_follower_is_not_a_failover() {
 }
 
 #[test]
-fn a_newer_ack_overrides_the_leader_from_metadata() {
+fn the_failover_metric_identifies_the_leader_by_the_latest_ack_not_by_older_metadata() {
     let history = TestHistory::new()
         .reported(1, 2, 1, 4, &[1, 2, 3])
         .acks(&[10], 1)
@@ -329,7 +329,7 @@ fn a_newer_ack_overrides_the_leader_from_metadata() {
 }
 
 #[test]
-fn a_cut_is_a_failover_only_if_it_separates_the_leader_from_a_majority() {
+fn failover_time_is_measured_only_for_link_cuts_that_separate_leader_and_majority() {
     let isolated = [(1, 2), (1, 3)];
     let cut = |edges: &[(u64, u64)]| {
         TestHistory::new()
@@ -359,7 +359,7 @@ fn quorum_loss_is_not_measured_as_a_failover() {
 }
 
 #[test]
-fn a_later_fault_does_not_discard_a_measured_failover() {
+fn the_first_failover_time_is_still_reported_after_a_second_node_is_killed() {
     let second: Vec<u64> = (3..24).map(|step| step * 50).collect();
     let history = failover()
         .acks(&second, 2)
@@ -383,7 +383,7 @@ fn a_later_fault_does_not_discard_a_measured_failover() {
 }
 
 #[test]
-fn a_graceful_stop_is_measured_as_handover_and_shutdown() {
+fn a_graceful_stop_yields_leader_transfer_and_shutdown_times_but_no_failover_time() {
     let history = TestHistory::new()
         .acks(&[10, 90], 1)
         .fault(100, FaultKind::Stop, &[1], &[])
@@ -403,7 +403,7 @@ fn a_graceful_stop_is_measured_as_handover_and_shutdown() {
 }
 
 #[test]
-fn metric_values_are_reported_in_their_unit() {
+fn the_failover_time_is_reported_in_milliseconds() {
     let metrics = failover().acks(&[160], 2).measure();
     assert_eq!(metrics.value(Metric::Failover), Some(60.0));
     assert_eq!(metrics.value(Metric::Formation), None);

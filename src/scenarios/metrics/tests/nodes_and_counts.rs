@@ -26,7 +26,7 @@ fn a_node_has_rejoined_when_it_has_caught_up_and_is_in_the_isr() {
 }
 
 #[test]
-fn rejoin_time_ends_at_the_rejoined_milestone_of_the_restarted_node() {
+fn the_rejoin_time_is_measured_until_the_restarted_node_itself_has_rejoined() {
     let other = restarted().milestone(120, REJOINED, Some(2));
     assert_eq!(other.measure().measured(Metric::Rejoin), None);
     let own = other.milestone(130, REJOINED, Some(3));
@@ -37,7 +37,7 @@ fn rejoin_time_ends_at_the_rejoined_milestone_of_the_restarted_node() {
 }
 
 #[test]
-fn rejoin_time_is_also_measured_on_an_already_running_cluster() {
+fn node_rejoin_time_is_measured_even_if_the_cluster_started_before_the_scenario() {
     let history = TestHistory::new()
         .node(1, 3, NodeChange::Ready)
         .exited(50, 3);
@@ -49,7 +49,7 @@ fn rejoin_time_is_also_measured_on_an_already_running_cluster() {
 }
 
 #[test]
-fn a_record_counts_as_replicated_if_on_all_replicas_and_as_recovered_if_on_any() {
+fn metrics_count_records_on_all_replicas_as_replicated_and_on_any_replica_as_recovered() {
     let acked = TestHistory::new().acks(&[10, 20, 30, 40], 1);
     let counts = |history: &TestHistory| {
         [Metric::Replicated, Metric::Recovered].map(|metric| history.measure().value(metric))
@@ -78,7 +78,7 @@ fn the_consumed_metric_counts_only_records_that_every_kind_of_consumer_received(
 }
 
 #[test]
-fn topics_are_counted_without_internal_ones_when_every_node_has_listed_them() {
+fn the_topic_count_metric_excludes_internal_topics() {
     let mut history = TestHistory::new()
         .reported(10, 1, 1, 4, &[1])
         .reported(10, 2, 1, 4, &[1])

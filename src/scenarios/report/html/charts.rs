@@ -24,8 +24,8 @@ pub fn totals(data: &TimelineData, shown: Axis) -> String {
     joined(bins(data, shown).map(|bin| data.load.total(bin)))
 }
 
-/// Encodes the number of unacked records in each 10 ms for `page.js`, which shows the number at the
-/// mouse pointer.
+/// Formats the counts of unacked records, one per 10 ms of the time range `shown`. The report's script (`page.js`)
+/// displays them when the mouse hovers over the chart.
 pub fn missed_of(data: &TimelineData, shown: Axis) -> String {
     joined(bins(data, shown).map(|bin| data.load.missed[bin]))
 }

@@ -51,8 +51,8 @@ impl Layout {
     }
 }
 
-/// A chart of the whole run and, if there is one, a chart of the time around the outage and the
-/// election.
+/// Renders a chart of the acks over the whole run. Adds a zoomed-in chart of the outage and the election if `data` has
+/// such a period.
 pub fn timelines(data: &TimelineData) -> Markup {
     html! {
         figure {

@@ -5,7 +5,7 @@ use super::*;
 use crate::scenarios::checker::{Conclusion, Verdict};
 
 #[test]
-fn the_good_sample_passes_and_the_lossy_sample_fails() {
+fn a_clean_sample_run_passes_and_a_sample_run_with_lost_records_fails() {
     assert_eq!(SampleRun::good().run().conclusion, Conclusion::Pass);
     let lossy = SampleRun::lossy().run();
     assert_eq!(lossy.conclusion, Conclusion::Fail);
@@ -55,7 +55,7 @@ fn the_json_report_links_each_metric_to_its_events() {
 }
 
 #[test]
-fn unmeasured_values_are_null() {
+fn the_json_report_has_null_for_values_that_were_not_measured() {
     let data = data(&samples::report(vec![samples::checked(
         SampleRun::interrupted(),
         Verdict::Unknown,
@@ -115,7 +115,7 @@ fn the_html_report_loads_no_external_resources() {
 }
 
 #[test]
-fn the_html_report_shows_each_conclusion_as_text() {
+fn the_html_report_spells_out_results_such_as_pass_and_fail() {
     let page = html(&samples::one_of_each());
     for word in ["PASS", "FAIL", "UNKNOWN", "INTERRUPTED", "Not measured"] {
         assert!(page.contains(word), "{word}");

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn retention_removes_only_old_records_from_the_front() {
+    fn the_retention_check_allows_only_expired_records_at_the_log_start_to_be_missing() {
         let check = |log, read_at| {
             acked()
                 .check(&ReplicaLog { read_at, ..log }, Removal::Retention)
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn delete_records_removes_no_more_than_requested() {
+    fn the_log_check_fails_if_delete_records_removed_more_than_requested() {
         let acked = AckedRecords {
             requested_start: 1,
             ..acked()
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_fails_if_the_record_at_an_acked_offset_has_changed() {
+    fn the_log_check_fails_if_an_acked_record_is_read_back_with_a_different_value() {
         let mut log = log(0, &[0, 1, 2, 3]);
         assert_eq!(acked().check(&log, Removal::DeleteTopic).unwrap(), 0);
         log.records.get_mut(&1).unwrap().value = None;

@@ -55,7 +55,8 @@ impl Operator {
         self.verify_groups(limit).await
     }
 
-    /// The coordinators of the groups, according to one broker. Fails if a FindCoordinator request fails.
+    /// Asks the broker `node` for the coordinator of each consumer group that this workload uses. Fails if a
+    /// FindCoordinator request fails.
     pub async fn coordinators(&self, node: NodeId) -> Result<Vec<NodeId>, CallError> {
         let broker = Admin::connect(self.context.brokers[&node], self.timeout()).await?;
         let mut nodes = Vec::new();
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fetched_offset_is_rejected_if_it_is_stale_or_from_a_deleted_topic() {
+    fn the_check_rejects_a_fetched_group_offset_that_is_stale_or_from_a_deleted_topic() {
         let mut commits = GroupCommits {
             sent: 3,
             acked: Some(3),

@@ -108,7 +108,8 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// An operator with its own topic, whose name begins with `prefix`. The first [`Self::verify`] creates it.
+    /// Creates a client that tests one way of removing records (`removal`) on its own topic. The topic's name begins
+    /// with `prefix`. The first call of [`Self::verify`] creates the topic.
     pub fn new(context: &RunContext, prefix: &str, removal: Removal, seed: u64) -> Self {
         Self {
             context: context.clone(),
@@ -123,8 +124,8 @@ impl Operator {
         }
     }
 
-    /// Runs operations on the operator's topic and ignores their errors, until the future is dropped, which
-    /// is safe at any time.
+    /// Runs admin operations on this client's test topic in an endless loop, and ignores their errors. Drop the future
+    /// to stop it; that is safe at any time.
     pub async fn run(&mut self) -> Infallible {
         self.timeout = TIMEOUT_IN_FAULTS;
         loop {

@@ -18,8 +18,9 @@ const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
 
 impl Operator {
-    /// Waits until the topic accepts records, then compares each replica with the acked records. With
-    /// `Removal::DeleteTopic`, a transaction and each group must also commit. Fails if a step exceeds `limit`.
+    /// Waits until the topic accepts records, then compares each replica with the acked records. If the workload
+    /// deletes and recreates the topic, also checks that a transaction and each consumer group can commit. Fails if a
+    /// step takes longer than `limit`.
     pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         self.timeout = ANSWER_TIMEOUT;
         let what = format!("{} accepts records", self.topic);
@@ -38,8 +39,9 @@ impl Operator {
         self.compare(limit).await.map(drop)
     }
 
-    /// Runs operations until each replica has removed a record, so that removal is really tested. With
-    /// `Removal::DeleteTopic`, recreates and verifies the topic instead. Fails if a step exceeds `limit`.
+    /// Keeps changing the topic until every replica has removed at least one record, so that the scenario really tests
+    /// record removal. In the `Removal::DeleteTopic` mode, recreates the topic and verifies its contents instead. Fails
+    /// if a step takes longer than `limit`.
     pub async fn verify_removal(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);

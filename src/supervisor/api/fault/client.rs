@@ -69,7 +69,8 @@ pub enum FaultApi {
 }
 
 impl ClientFault {
-    /// Loses the next responses to the produce requests of any client, for one topic or for all.
+    /// Creates a fault that drops the next `count` Produce responses, for any client. If `topic` is set, only requests
+    /// for that topic are affected.
     pub fn lose_produce_responses(topic: Option<String>, count: u32) -> Self {
         let filter = RequestFilter {
             api: FaultApi::Produce,
@@ -85,7 +86,8 @@ impl ClientFault {
 }
 
 impl FaultApi {
-    /// `None` if no fault can select this API.
+    /// Converts a Kafka API key to a target for fault injection. Returns `None` if faults cannot be injected into that
+    /// API.
     pub fn of(key: ApiKey) -> Option<Self> {
         <Self as clap::ValueEnum>::value_variants()
             .iter()
@@ -107,6 +109,7 @@ impl FaultApi {
         }
     }
 
+    /// Whether requests of this API name topics, so that a fault can be limited to one topic.
     pub fn has_topics(self) -> bool {
         matches!(
             self,
@@ -116,6 +119,7 @@ impl FaultApi {
 }
 
 impl RequestFilter {
+    /// Whether the filter matches requests for `topic`. A filter without a topic matches all topics.
     pub fn selects(&self, topic: &str) -> bool {
         self.topic.as_ref().is_none_or(|only| only == topic)
     }

@@ -59,7 +59,8 @@ pub enum LinkEffect {
 }
 
 impl LinkEffect {
-    /// The stronger of two faults on the same bytes.
+    /// Combines two network faults that affect the same traffic: returns the more disruptive one. Of two delays, the
+    /// longer one applies.
     pub fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Delay(one), Self::Delay(two)) => Self::Delay(one.max(two)),
@@ -111,7 +112,8 @@ impl LinkFault {
             .collect()
     }
 
-    /// Fails if the fault names a node outside `nodes`, or has an invalid pair, grouping or delay.
+    /// Validates this network fault for a cluster of `nodes`. Fails if it names an unknown node, or if its node pair,
+    /// node groups or delay are invalid.
     pub fn check(&self, nodes: &BTreeSet<NodeId>) -> Result<(), FaultError> {
         match self {
             Self::Partition(groups) => check_groups(groups, nodes),
@@ -124,7 +126,7 @@ impl LinkFault {
     }
 }
 
-/// Fails if the delay is zero or above [`MAX_DELAY`].
+/// Validates the delay to inject on a network link. Fails if it is zero or above [`MAX_DELAY`].
 pub fn check_delay(delay: Duration) -> Result<(), FaultError> {
     if delay.is_zero() || delay > MAX_DELAY {
         return Err(FaultError::Delay(delay));
@@ -192,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_cuts_groups_both_ways_and_spares_unlisted_nodes() {
+    fn a_network_partition_passes_traffic_only_between_nodes_on_the_same_side() {
         let fault = LinkFault::Partition(vec![group(&[1, 2])]);
         assert_eq!(fault.on(ONE, TWO), LinkEffect::Pass);
         for (from, to) in [(ONE, THREE), (THREE, ONE), (TWO, THREE), (THREE, NodeId(4))] {
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_affects_all_edges_between_its_groups() {
+    fn a_network_partition_cuts_every_link_between_its_sides_in_both_directions() {
         let fault = LinkFault::Partition(vec![group(&[1]), group(&[2, 3])]);
         assert_eq!(
             fault.edges(&[ONE, TWO, THREE]),
@@ -210,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_is_one_way_and_a_delay_is_two_way() {
+    fn a_link_cut_affects_one_direction_but_a_link_delay_affects_both() {
         let cut = LinkFault::Cut { from: ONE, to: TWO };
         assert_eq!(cut.on(ONE, TWO), LinkEffect::Drop);
         assert_eq!(cut.on(TWO, ONE), LinkEffect::Pass);
@@ -226,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stronger_fault_wins_in_any_order() {
+    fn combining_two_faults_on_a_link_yields_the_more_severe_effect() {
         let short = LinkEffect::Delay(Duration::from_millis(1));
         let long = LinkEffect::Delay(Duration::from_millis(9));
         assert_eq!(short.and(long), long);

@@ -40,7 +40,7 @@ pub struct ClientRelays {
     runtime: RelayRuntime,
 }
 
-/// The error for a cluster without client relays.
+/// Builds the error for a request that needs relays (proxies) between clients and nodes when the cluster has none.
 pub fn no_client_links(cluster: &str) -> ControlError {
     let message = format!("cluster {cluster} has no relays between clients and nodes");
     ControlError::new(ControlErrorCode::Precondition, message)
@@ -73,7 +73,8 @@ impl ClientRelays {
         }))
     }
 
-    /// Opens a node's relay port on each listener. Fails if a port cannot be bound.
+    /// Starts to accept Kafka clients for `node` on each configured listener address, and forwards their connections to
+    /// `kafka_port`. Fails if a port cannot be bound.
     pub fn listen(&mut self, node: NodeId, kafka_port: u16) -> Result<(), BindError> {
         let _entered = self.runtime.handle().enter();
         let mut tasks = JoinSet::new();
@@ -107,7 +108,8 @@ impl ClientRelays {
             .send_if_modified(|faults| faults.extract_if(.., |fault| fault.id == id).count() > 0);
     }
 
-    /// Whether the fault is still active: it was not removed, and has not used up its count of requests.
+    /// Whether the injected fault `id` is still active. A fault ends when it is removed or has affected its configured
+    /// number of requests.
     pub fn has_fault(&self, id: FaultId) -> bool {
         self.faults.borrow().iter().any(|fault| fault.id == id)
     }
@@ -117,7 +119,8 @@ impl ClientRelays {
         self.faults.subscribe()
     }
 
-    /// A handle to the recorder of client traffic. It records nothing if the cluster has no client links.
+    /// Returns a handle to the recorder of Kafka client traffic. It records nothing unless the cluster was started with
+    /// client links, which proxy that traffic.
     pub fn recorder(&self) -> SharedRecorder {
         self.recorder.clone()
     }

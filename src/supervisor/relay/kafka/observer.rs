@@ -49,7 +49,8 @@ pub struct ResultCode<'a> {
     offset: i64,
 }
 
-/// The error codes of a response, by partition where it has them; empty for APIs that are not observed.
+/// Extracts the error codes from a Kafka response, one per partition if the API reports them that way. The result is
+/// empty for APIs that the relay does not record.
 pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
     let of = |topic, index, code| ResultCode {
         topic,
@@ -142,7 +143,7 @@ impl ConnectionObserver {
         &self.client_id
     }
 
-    /// Whether the client has this id, or belongs to this group.
+    /// Returns whether `name` is the client id of this connection, or a consumer group that the client belongs to.
     pub fn is_named(&self, name: &str) -> bool {
         self.client_id == name
             || self.with_client(|client| client.groups.contains(name)) == Some(true)
@@ -152,7 +153,8 @@ impl ConnectionObserver {
         self.recorder.lock().client(self.client).map(access)
     }
 
-    /// Notes a request. Pass its response to [`ObservedRequest::answered`].
+    /// Records a client request that passes through the proxy. When the response arrives, call
+    /// [`ObservedRequest::answered`] on the returned value.
     pub fn request(&self, body: RequestKind) -> ObservedRequest<'_> {
         let sent = self.recorder.lock().now();
         let fencing_id = match &body {
@@ -252,7 +254,8 @@ impl Drop for ConnectionObserver {
 }
 
 impl ObservedRequest<'_> {
-    /// Records the response that the client gets.
+    /// Records the outcome of this proxied Kafka request from the broker's `response`, such as errors, produced or
+    /// fetched records, and committed offsets.
     pub fn answered(mut self, response: &ResponseKind, positions: &mut FetchPositions) {
         let results = result_codes(response);
         let error = results

@@ -50,7 +50,7 @@ impl SharedRecorder {
         })))
     }
 
-    /// A recorder that is full from the start, so that it uses no memory.
+    /// Creates a disabled traffic recorder. It acts as if its size limit were already reached, so it stores no traffic.
     pub fn off() -> Self {
         let recorder = Self::new();
         recorder.lock().bytes = MAX_BYTES;
@@ -82,7 +82,8 @@ impl TrafficRecorder {
         }
     }
 
-    /// Adds an event with `extra` bytes of its own, unless the recording is full.
+    /// Calls `add` to store one event in the recorded traffic, unless that would exceed the recording's size limit. The
+    /// event counts as a fixed size plus `extra` bytes.
     pub fn record(&mut self, extra: usize, add: impl FnOnce(&mut Traffic)) {
         self.bytes = self.bytes.saturating_add(EVENT_BYTES + extra);
         if self.bytes <= MAX_BYTES {
@@ -92,7 +93,8 @@ impl TrafficRecorder {
         }
     }
 
-    /// Returns the numbers of the client and of its new connection.
+    /// Records a new connection from the Kafka client with the client id `id`. Returns the client's index in the
+    /// recording and the connection's sequence number.
     pub fn connect(&mut self, id: &str) -> (usize, u64) {
         self.activity.connections += 1;
         self.traffic.open_connections += 1;
@@ -116,17 +118,20 @@ impl TrafficRecorder {
         self.traffic.open_connections -= 1;
     }
 
-    /// `None` for a client that first connected when the recording was full.
+    /// Returns the recorded data of the client with this number. `None` if the client first connected after the
+    /// recording had reached its size limit.
     pub fn client(&mut self, number: usize) -> Option<&mut Client> {
         self.traffic.clients.get_mut(number)
     }
 
+    /// Adds `records` to the record count of the traffic summary, and stores `partition` as the most recently used one.
     pub fn note_records(&mut self, partition: &Partition, records: u64) {
         self.activity.records += records;
         self.activity.partition = Some(partition.clone());
     }
 
-    /// A repeated fetch is no activity, so that a consumer that is stuck gets a time without faults.
+    /// Records a client's fetch. Fetching the same records again does not count as client activity. Fault injection
+    /// waits for activity, so a stuck consumer can be observed without further faults.
     pub fn note_fetch(&mut self, fetch: FetchedRange) {
         let key = (fetch.client, fetch.partition.clone());
         if fetch.records > 0 && self.fetched.get(&key) < Some(&fetch.offsets.end) {
@@ -140,7 +145,8 @@ impl TrafficRecorder {
         self.record(0, |traffic| traffic.fetches.push(fetch));
     }
 
-    /// Leaves out a commit that repeats the last one, as auto commit does for each idle partition.
+    /// Records a consumer group's offset commit. Skips it if the offset equals the group's previous one for that
+    /// partition, because auto commit repeats the offsets of idle partitions.
     pub fn note_commit(&mut self, commit: CommittedOffset) {
         let key = (commit.group.clone(), commit.partition.clone());
         if self.bytes >= MAX_BYTES
@@ -150,6 +156,8 @@ impl TrafficRecorder {
         }
     }
 
+    /// Counts one use of a transactional id (in InitProducerId) or a group instance id (in JoinGroup). Counts nothing
+    /// once the recording has reached its size limit.
     pub fn note_fencing_id(&mut self, id: &str) {
         self.record(id.len(), |_| {});
         if self.traffic.full_at.is_none() {
@@ -157,6 +165,8 @@ impl TrafficRecorder {
         }
     }
 
+    /// Records that a client has just received an error code, missed a produce response, or joined a new group
+    /// generation.
     pub fn note_incident(&mut self, client: usize, kind: IncidentKind) {
         let at = self.now();
         self.record(0, |traffic| {
@@ -164,7 +174,7 @@ impl TrafficRecorder {
         });
     }
 
-    /// Does nothing if the fault has begun.
+    /// Records the current time as the start of an injected fault. Does nothing if the fault `id` is already recorded.
     pub fn begin_fault(&mut self, id: FaultId, fault: Fault) {
         if self.period(id).is_none() {
             let period = FaultPeriod {
@@ -178,6 +188,7 @@ impl TrafficRecorder {
         }
     }
 
+    /// Records the current time as the end of the injected fault `id`. Does nothing if its start was not recorded.
     pub fn end_fault(&mut self, id: FaultId) {
         let now = self.now();
         if let Some(period) = self.period(id) {
@@ -189,12 +200,13 @@ impl TrafficRecorder {
         self.activity.used_faults.push(id);
     }
 
-    /// Removes a fault that has had no effect.
+    /// Removes the fault `id` from the recording. Use it for an injected fault that had no effect.
     pub fn forget_fault(&mut self, id: FaultId) {
         self.traffic.faults.retain(|period| period.id != id);
     }
 
-    /// Records the time until a new leader, for the last process fault of the old one.
+    /// Records how long it took to elect a successor to `old_leader`. The duration is attached to the latest fault,
+    /// such as a kill, that was injected into that node's process.
     pub fn note_election(&mut self, old_leader: NodeId, took: Duration) {
         let hit_leader = |period: &&mut FaultPeriod| matches!(period.fault, Fault::Process(node, _) if node == old_leader);
         if let Some(period) = self.traffic.faults.iter_mut().rfind(hit_leader) {

@@ -55,7 +55,8 @@ pub fn limit_fetch(request: &mut RequestKind) -> bool {
     }
 }
 
-/// `None` for an API that the relay does not decode.
+/// Converts a numeric Kafka API key to an `ApiKey` if the proxy decodes the messages of that API. Returns `None` for
+/// all other APIs.
 pub fn decoded_api(key: i16) -> Option<ApiKey> {
     DECODED.into_iter().find(|api| *api as i16 == key)
 }
@@ -67,8 +68,9 @@ pub enum Rejection {
     Part(ResponseKind, Box<RequestKind>),
 }
 
-/// Builds an error response with `code` for the selected part of a request. `None` if the filter selects
-/// nothing, and for requests that only read: see [`fail_response`].
+/// Builds a response with the injected error `code` for the parts of `request` that match `filter`, such as some of its
+/// topics. Returns `None` if nothing matches. Also returns `None` for read-only requests, which [`fail_response`]
+/// handles.
 pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Option<Rejection> {
     let mut rest = request.clone();
     let (response, rejected, left) = match &mut rest {
@@ -157,7 +159,8 @@ fn reject_offsets(request: &TxnOffsetCommitRequest, code: i16) -> TxnOffsetCommi
     TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }
 
-/// Adds the errors of [`Rejection::Part`] to the node's response.
+/// Adds injected `errors` to a node's Produce or OffsetCommit response. Used when the relay has rejected one topic of a
+/// request and forwarded the others ([`Rejection::Part`]).
 pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
     match (response, errors) {
         (ResponseKind::Produce(all), ResponseKind::Produce(errors)) => {
@@ -170,8 +173,10 @@ pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
     }
 }
 
-/// Replaces the results of a request that only reads. The node gets such a request, so that a fetch
-/// session stays valid. Returns whether the filter selected anything.
+/// Injects the error `code` into the parts of a Fetch, Metadata or FindCoordinator response that match `filter`.
+/// Returns whether any part matched.
+///
+/// These read-only requests still reach the broker, so that fetch sessions stay valid.
 pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: i16) -> bool {
     let mut failed = false;
     match response {
@@ -211,8 +216,9 @@ pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: 
     failed
 }
 
-/// Makes a response name the relays of a listener as the brokers, and only those versions that a
-/// relay can decode. Returns whether the response has changed.
+/// Rewrites a Kafka response so that the client keeps using the proxies (relays) of `listener`. Replaces broker
+/// addresses with proxy addresses, and caps the advertised API versions at those that a proxy can decode. Returns
+/// whether the response was rewritten.
 pub fn advertise(response: &mut ResponseKind, listener: &ClientListener) -> bool {
     let mut changed = false;
     let mut set = |id: BrokerId, host: &mut StrBytes, port: &mut i32| {
@@ -254,7 +260,8 @@ pub fn advertise(response: &mut ResponseKind, listener: &ClientListener) -> bool
     changed
 }
 
-/// The response that makes a client repeat ApiVersions in a version that may pass a relay.
+/// Builds an ApiVersions response with `UNSUPPORTED_VERSION`. It makes the client retry with a version that the relay
+/// supports.
 pub fn unsupported_api_versions() -> ResponseKind {
     let key = ApiKey::ApiVersions as i16;
     let own = ApiVersion::default()
@@ -266,7 +273,8 @@ pub fn unsupported_api_versions() -> ResponseKind {
         .into()
 }
 
-/// The newest version of an API that may pass a relay.
+/// Returns the highest version of the Kafka API `key` that clients may use through the proxy. Returns `i16::MAX` for an
+/// API that the proxy does not decode.
 pub fn last_version(key: i16) -> i16 {
     match decoded_api(key).zip(supported_api(key)) {
         Some((ApiKey::Fetch, _)) => LAST_FETCH_WITH_NAMES,

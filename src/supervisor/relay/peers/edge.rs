@@ -42,7 +42,7 @@ impl EdgeState {
         }
     }
 
-    /// Whether either direction has this effect.
+    /// Returns whether `fault` is active in either direction of this link between two nodes.
     pub fn has(&self, fault: LinkEffect) -> bool {
         self.forward == fault || self.backward == fault
     }
@@ -83,8 +83,11 @@ pub struct Relay {
 pub struct RelayControl(watch::Sender<EdgeState>);
 
 impl Relay {
-    /// Starts a relay from `listen` to `upstream`, and returns it with the control for its faults. The current tokio
-    /// runtime serves ping connections, and `data` all others. Fails if `listen` cannot be bound.
+    /// Starts a TCP relay from `listen` to `upstream`. Returns the relay and a handle that injects faults into it.
+    /// Fails if `listen` cannot be bound.
+    ///
+    /// Connections that carry pings between nodes run on the current tokio runtime. All others run on the runtime
+    /// `data`.
     pub fn start(
         listen: SocketAddr,
         upstream: SocketAddr,
@@ -129,8 +132,7 @@ impl RelayControl {
         });
     }
 
-    /// Whether the relay has connections. The listener holds one receiver of the fault state, and
-    /// each connection holds more.
+    /// Whether any connection through this relay is open.
     #[cfg(test)]
     pub fn has_connections(&self) -> bool {
         self.0.receiver_count() > 1
@@ -180,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_are_reset_only_by_a_reset_fault_or_the_end_of_a_drop() {
+    fn the_relay_resets_connections_only_on_a_reset_fault_or_when_it_stops_dropping_traffic() {
         use LinkEffect::{Delay, Drop, Pass, Reset};
         let slow = Delay(std::time::Duration::from_millis(1));
         let whole = EdgeState::NO_FAULTS;

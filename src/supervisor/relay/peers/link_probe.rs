@@ -52,9 +52,11 @@ pub struct RelayProbe {
 }
 
 impl RelayProbe {
-    /// Opens a connection to check that a link fault is in effect. Fails if a response gets through when it should be
-    /// blocked or delayed. Also fails if the relay does not report `expected` or a stronger effect, because a missing
-    /// response alone could mean a busy machine or a dead node.
+    /// Checks that an injected network fault is in effect, by opening a test connection through the relay. Fails if a
+    /// response arrives that should have been blocked or delayed.
+    ///
+    /// Also fails unless the relay reports that it applied at least the effect `expected`. Silence alone could mean a
+    /// busy machine or a dead node.
     pub async fn confirm(&self, expected: LinkEffect) -> Result<(), LinkProbeError> {
         let (mut reports, began) = (self.held.subscribe(), Instant::now());
         // The address is needed even if a reset makes `connect` fail.
@@ -80,7 +82,8 @@ impl RelayProbe {
     }
 }
 
-/// Bytes to which a node of this engine answers.
+/// Returns the bytes that a connectivity probe sends to get a response from a node's peer port. They are an ApiVersions
+/// request if the nodes use the Kafka protocol between them, and the HTTP/2 preface otherwise.
 pub fn greeting(engine: &Engine) -> &'static [u8] {
     match engine.file().and_then(|file| file.links.as_ref()) {
         Some(links) if links.protocol == PeerProtocol::Kafka => API_VERSIONS,
@@ -88,8 +91,8 @@ pub fn greeting(engine: &Engine) -> &'static [u8] {
     }
 }
 
-/// The address at which `from` dials `to`, normally that of a relay, and the greeting to send there.
-/// Fails if the spec of `from` cannot be read, or does not name `to`.
+/// Returns the address that node `from` uses to connect to node `to`, normally a relay, and the bytes that a probe
+/// sends there to get a response. Fails if the configuration of `from` cannot be read, or does not list `to` as a peer.
 pub async fn target(
     dir: &ClusterDir,
     from: NodeId,
@@ -116,7 +119,8 @@ pub async fn target(
     Ok((peer.dial, PREFACE))
 }
 
-/// Sends `greeting` to `address` and waits for an answer. Fails if the connection fails, or none comes in time.
+/// Checks that the server at `address` responds to the bytes `greeting`. Fails on a connection error, or if no response
+/// arrives in time.
 pub async fn answers(
     address: SocketAddr,
     greeting: &[u8],
@@ -144,7 +148,7 @@ mod tests {
     const SOON: Duration = Duration::from_millis(50);
 
     #[tokio::test]
-    async fn a_probe_does_not_confirm_a_cut_if_a_response_gets_through_the_relay() {
+    async fn verifying_that_a_link_is_blocked_fails_if_a_test_connection_gets_a_response() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let probe = RelayProbe {
             edge: (NodeId(1), NodeId(2)),

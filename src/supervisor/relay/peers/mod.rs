@@ -57,7 +57,8 @@ struct RelayRuntimes {
 }
 
 impl Relays {
-    /// Starts the relays of the N(N-1) edges. Fails if a thread cannot start, or a port cannot be bound.
+    /// Starts the relays (TCP proxies that inject network faults) from each node to every other node. Fails if a thread
+    /// cannot start, or a port cannot be bound.
     pub fn start(plan: &PortPlan, engine: &Engine) -> io::Result<Self> {
         let runtimes = RelayRuntimes {
             pings: RelayRuntime::open("relay-pings")?,
@@ -90,7 +91,7 @@ impl Relays {
         found.map(|(_, relay)| relay.address())
     }
 
-    /// Replaces the faults of all relays. When this returns, no relay moves a byte under the old ones.
+    /// Replaces the active network faults on all links between nodes. Returns once every relay applies the new faults.
     pub fn set_faults(&self, faults: &[&LinkFault]) {
         for ((from, to), control) in &self.controls {
             control.set(combined(faults, *from, *to), combined(faults, *to, *from));
@@ -99,7 +100,8 @@ impl Relays {
         self.runtimes.data.wait_until_applied();
     }
 
-    /// One probe for each relay, to confirm that a link fault has taken effect there.
+    /// Returns one probe for each relay (a TCP proxy between two nodes). The caller runs the probes to confirm that a
+    /// network fault has taken effect.
     pub fn probes(&self, engine: &Engine) -> Vec<RelayProbe> {
         let probes = self.edges.iter().map(|(edge, relay)| RelayProbe {
             edge: *edge,
@@ -111,8 +113,8 @@ impl Relays {
     }
 }
 
-/// The IP address `127.0.FROM.TO` of the relays between two nodes of another engine. Each link needs its own address,
-/// because such a node advertises the same port to all peers.
+/// Returns the IP address `127.0.FROM.TO` of the relays (proxies) between two external brokers, such as Apache Kafka
+/// nodes. Each link needs its own address, because such a broker advertises the same port to all peers.
 pub fn relay_ip(from: NodeId, to: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, from.0 as u8, to.0 as u8)
 }

@@ -77,11 +77,11 @@ enum Step {
 }
 
 impl StreamCopier {
-    /// Moves bytes under one fault until the source has ended.
+    /// Copies one direction of a relayed connection until the source ends, and applies `fault`, such as a delay, to the
+    /// bytes.
     ///
-    /// If writing to the sink fails, this future never completes. The copier of the opposite
-    /// direction reads from that socket, so it reports the end of the connection. A fault in the
-    /// opposite direction can delay this report.
+    /// If a write to the destination fails, this future never completes. The copier of the opposite direction reads
+    /// from that socket and reports the end of the connection, although a fault in that direction can delay the report.
     pub async fn run(&mut self, endpoints: CopyEndpoints<'_>, fault: LinkEffect) -> SourceEnded {
         match fault {
             LinkEffect::Pass => self.pass(endpoints).await,

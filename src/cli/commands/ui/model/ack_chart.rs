@@ -182,7 +182,8 @@ impl AckChart {
         self.last(10).map(|column| column.acked).sum()
     }
 
-    /// The length, in columns, of the longest outage (see [`Column::is_gap`]) in the last `most` columns.
+    /// Returns the length, in chart columns, of the longest outage (see [`Column::is_gap`]). `most` is the number of
+    /// recent columns to examine.
     pub fn longest_gap(&self, most: usize) -> usize {
         let mut longest = 0;
         let mut run = 0;
@@ -193,7 +194,8 @@ impl AckChart {
         longest
     }
 
-    /// The number of partitions whose steady flow of records is interrupted, as of the newest column.
+    /// Returns how many partitions were acking records steadily but have stopped, as of the chart's latest time
+    /// interval.
     pub fn stalled(&self) -> usize {
         self.columns.back().map_or(0, |column| column.stalled)
     }
@@ -314,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn records_from_before_the_first_sample_are_not_counted() {
+    fn the_ack_chart_ignores_records_acked_before_it_started_sampling() {
         let mut chart = AckChart::default();
         assert!(!chart.sample(&sample(1_000_000)));
         assert!(!chart.sample(&sample(1_000_000)));
@@ -323,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_shows_a_100_ms_stall_at_any_column_alignment() {
+    fn the_ack_chart_shows_a_100_ms_stall_even_if_it_spans_two_columns() {
         for offset in 0..2 {
             let mut chart = AckChart::default();
             let high = steady(&mut chart);
@@ -342,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_cluster_causes_no_redraw_and_no_ack_gap() {
+    fn the_chart_does_not_show_an_idle_cluster_as_an_outage() {
         let mut chart = AckChart::default();
         for _ in 0..100 {
             assert!(!chart.sample(&sample(7)));
@@ -356,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_shows_an_outage_while_no_node_responds_and_ends_it_on_new_acks() {
+    fn the_chart_shows_an_outage_from_when_all_nodes_stop_responding_until_acks_resume() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         let silence = StatusSample {
@@ -397,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn load_that_ends_on_a_healthy_cluster_is_not_an_outage() {
+    fn the_chart_shows_no_outage_when_producers_stop_sending_to_a_healthy_cluster() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         for _ in 0..ENDED_IF_HEALTHY - 1 {
@@ -443,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn acks_of_a_late_sample_are_spread_over_the_elapsed_columns() {
+    fn the_chart_spreads_the_acks_of_a_delayed_sample_over_the_time_since_the_last_one() {
         let mut chart = AckChart::default();
         chart.sample(&sample(0));
         chart.sample(&StatusSample {

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_run_no_command_without_a_cluster() {
+    fn the_dashboard_ignores_command_keys_while_it_is_not_connected_to_a_cluster() {
         let mut model = Model::new(String::from("dev"), Ownership::Theirs);
         for key in ['k', 'h', 'x', 'w'] {
             assert_eq!(press_char(&mut model, key), None);
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_a_modifier_or_its_release_does_nothing() {
+    fn the_dashboard_ignores_a_shortcut_key_on_release_or_with_ctrl_or_alt() {
         let mut model = model(Ownership::Theirs);
         let key = |modifiers| KeyEvent::new(KeyCode::Char('k'), modifiers);
         assert_eq!(model.press(key(KeyModifiers::CONTROL)), None);
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn ctrl_c_prompts_in_every_mode_and_a_second_press_stops_the_cluster() {
+    fn ctrl_c_in_the_dashboard_asks_for_confirmation_and_a_second_press_stops_the_cluster() {
         let control_c = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
         for mode in [Mode::Normal, Mode::Help, Mode::Choosing { at: 0 }] {
             let mut model = model(Ownership::Ours);

@@ -43,7 +43,7 @@ impl Filter {
 }
 
 impl LogPane {
-    /// Adds lines and returns whether one of them is visible.
+    /// Appends log lines to the pane. Returns whether any of them passes the pane's filters.
     pub fn add(&mut self, lines: Vec<Line>) -> bool {
         let shown = lines.iter().any(|line| self.wants(line));
         self.lines.extend(lines);

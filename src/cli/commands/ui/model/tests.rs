@@ -20,7 +20,7 @@ fn sample(high: i64) -> Message {
 }
 
 #[test]
-fn nothing_is_drawn_again_when_nothing_changed() {
+fn the_dashboard_does_not_redraw_if_its_state_is_unchanged() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     assert!(model.take_changed());
@@ -42,7 +42,7 @@ fn nothing_is_drawn_again_when_nothing_changed() {
 }
 
 #[test]
-fn an_unresponsive_node_is_marked_silent_in_the_partition_table() {
+fn the_partition_table_marks_the_replicas_of_a_node_that_stops_responding() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     assert_eq!(model.rows[0].cells[0], ReplicaCell::Leader);
@@ -68,7 +68,7 @@ fn the_partition_table_drops_the_last_status_of_a_node_as_soon_as_it_exits() {
 }
 
 #[test]
-fn a_lost_connection_clears_the_model_until_it_reconnects() {
+fn the_dashboard_clears_its_data_while_it_is_disconnected_from_the_cluster() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     model.selected = 2;
@@ -85,7 +85,7 @@ fn a_lost_connection_clears_the_model_until_it_reconnects() {
 }
 
 #[test]
-fn a_cluster_that_is_still_launching_is_not_reported_as_lost() {
+fn the_dashboard_keeps_connecting_if_the_cluster_it_launches_does_not_exist_yet() {
     let mut model = Model::new(String::from("dev"), Ownership::Ours);
     let error = ControlError::new(ControlErrorCode::NoCluster, "there is no cluster dev");
     model.apply(Message::Lost(Box::new(error)));

@@ -43,7 +43,7 @@ pub async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Me
     report(command.command(name.as_str()), status, &outbox).await;
 }
 
-/// Sends the result of a command to the model.
+/// Sends the result of a finished command to the dashboard for display.
 pub async fn report(command: String, status: CommandStatus, outbox: &Sender<Message>) {
     let (at, command) = (time_of_day(), LastCommand { command, status });
     drop(outbox.send(Message::CommandEnded { at, command }).await);

@@ -17,8 +17,8 @@ const REFRESH: Duration = Duration::from_secs(1);
 /// Retry interval while the cluster is not running.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
-/// Forwards updates from the cluster's supervisor to `outbox`. Reports each lost connection there, too, and
-/// reconnects. Returns when that report fails because `outbox` is closed.
+/// Forwards updates from the cluster's supervisor to the UI through `outbox`, until `outbox` is closed. When the
+/// connection is lost, sends `Message::Lost` and reconnects.
 pub async fn run(name: ClusterName, ownership: Ownership, outbox: Sender<Message>) {
     loop {
         let Err(error) = forward(&name, ownership, &outbox).await;

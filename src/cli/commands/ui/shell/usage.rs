@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_cpu_second_in_two_seconds_is_half_a_core() {
+    fn cpu_usage_is_50_percent_for_one_second_of_cpu_time_in_two_seconds() {
         let start = Instant::now();
         let later = start + Duration::from_secs(2);
         let half = percent((start, Duration::ZERO), (later, Duration::from_secs(1)));

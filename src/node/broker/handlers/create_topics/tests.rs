@@ -91,7 +91,7 @@ fn the_create_topics_response_describes_the_new_topic() {
 }
 
 #[test]
-fn a_count_of_minus_one_selects_the_default() {
+fn a_partition_count_or_replication_factor_of_minus_one_selects_the_default() {
     let new = plan_one(topic("a")).unwrap();
     assert_eq!((new.partitions, new.replication_factor), (None, None));
     let new = plan_one(topic("a").with_num_partitions(4).with_replication_factor(2)).unwrap();

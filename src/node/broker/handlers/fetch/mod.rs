@@ -54,8 +54,9 @@ type PartitionResult = Result<FetchPartitionData, ResponseError>;
 /// The replica on this node, or the error for the client.
 type Replica = Result<Arc<Partition>, ResponseError>;
 
-/// Handles Fetch: returns the records of the requested partitions, or of those in its session that have changed. Also
-/// returns the memory reservation of the response; `None` if it has none, as for a rejected request.
+/// Handles Fetch: returns the records of the requested partitions. An incremental fetch gets only the partitions that
+/// have changed. The second result is the memory reserved for the response, or `None` if none was reserved, as for a
+/// rejected request.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

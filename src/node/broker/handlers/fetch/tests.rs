@@ -285,7 +285,7 @@ fn the_fetch_wait_time_is_capped() {
 }
 
 #[test]
-fn a_read_committed_response_is_truncated_at_a_lost_abort_marker() {
+fn a_read_committed_fetch_stops_at_the_first_batch_after_a_missing_abort_marker() {
     use crate::node::partition::AbortedTransaction;
     use crate::protocol::records::{BatchBuilder, patch};
 

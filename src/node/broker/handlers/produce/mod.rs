@@ -112,8 +112,9 @@ pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest)
     }
 }
 
-/// Enqueues the appends of a Produce request, in order, and returns a handle to await their results. A transactional
-/// request needs the guards from [`verify`].
+/// Enqueues the appends of a Produce request, in order, and returns a handle to await their results. For a
+/// transactional request, `guards` must come from [`verify`], which checks that each partition belongs to the
+/// transaction.
 pub fn start(
     cx: &HandlerContext,
     client_id: Option<&str>,

@@ -122,7 +122,7 @@ fn each_result_is_reported_for_its_own_partition() {
 }
 
 #[tokio::test]
-async fn a_request_waits_for_all_of_its_partitions() {
+async fn a_produce_request_waits_for_the_append_result_of_every_partition() {
     let pending =
         |outcome: AppendResult| -> PendingAppend { Either::Left(async { outcome }.boxed()) };
     let started = PendingProduce {
@@ -184,7 +184,7 @@ fn invalid_batches_get_kafkas_error_codes() {
 }
 
 #[test]
-fn zstd_needs_version_7() {
+fn produce_accepts_zstd_batches_only_from_version_7() {
     let batch = build(
         BatchBuilder::new().compression(Compression::Zstd),
         &[NOW],

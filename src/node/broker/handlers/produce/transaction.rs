@@ -71,7 +71,8 @@ pub fn take_guards(
     (guards, verification)
 }
 
-/// Replaces the guards of `partitions` with the coordinator's `error`, so that their batches are rejected.
+/// Rejects the transactional batches for `partitions`, which the transaction coordinator did not verify. Stores the
+/// coordinator's `error` in `guards` as the result of each partition.
 pub fn reject_unverified(
     guards: &mut Guards,
     partitions: Vec<(TopicName, i32)>,
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn non_transactional_requests_need_no_transaction_guard() {
+    fn a_non_transactional_produce_request_does_not_look_up_transaction_state() {
         let plain = request(&[7]).with_transactional_id(None);
         let unused = |_: &TopicName, _, _| panic!("no guard is needed");
         assert_eq!(take_guards(&plain, unused), (Guards::new(), None));

@@ -27,7 +27,7 @@ fn encodes(message: &impl Encodable, version: i16) {
 }
 
 #[tokio::test]
-async fn groups_are_described_at_every_version() {
+async fn describe_groups_works_at_every_api_version() {
     let stage = stage().await;
     stage.settle_member().await;
     for version in 0..=6 {
@@ -80,7 +80,7 @@ async fn list_groups_filters_by_state_and_type() {
 }
 
 #[tokio::test]
-async fn list_groups_reports_a_partition_that_is_still_loading() {
+async fn list_groups_returns_coordinator_load_in_progress_while_a_coordinator_is_loading() {
     let stage = stage().await;
     stage.lose_reads();
     let shards = vec![Arc::clone(&stage.shard)];

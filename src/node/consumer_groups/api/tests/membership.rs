@@ -104,7 +104,7 @@ async fn settle(stage: &Stage) -> StrBytes {
 }
 
 #[tokio::test]
-async fn a_member_joins_at_every_version() {
+async fn a_member_can_join_with_every_version_of_join_group() {
     for version in versions(ApiKey::JoinGroup) {
         enter(&Stage::leading(), version).await;
     }
@@ -123,7 +123,7 @@ async fn a_join_with_an_unknown_member_id_is_rejected_at_every_version() {
 }
 
 #[tokio::test]
-async fn a_restarted_static_member_rejoins_at_every_version_since_5() {
+async fn a_restarted_static_member_can_rejoin_with_join_group_v5_and_later() {
     for version in versions(ApiKey::JoinGroup).filter(|version| *version >= 5) {
         let stage = Stage::leading();
         let request = join_request().with_group_instance_id(Some(text("i")));

@@ -174,7 +174,7 @@ async fn committed_offsets_are_fetched_at_every_version() {
 }
 
 #[tokio::test]
-async fn a_fetch_without_a_topic_list_returns_all_offsets() {
+async fn offset_fetch_without_a_topic_list_returns_all_committed_offsets() {
     let stage = Stage::leading();
     commit_at(&stage, 9, commit_request(vec![partition(1, 4)])).await;
     for version in versions(ApiKey::OffsetFetch).filter(|version| *version >= 2) {
@@ -219,7 +219,7 @@ async fn an_unknown_group_has_no_offsets() {
 }
 
 #[tokio::test]
-async fn one_invalid_partition_does_not_fail_the_others() {
+async fn offset_commit_stores_the_valid_partitions_of_a_partly_invalid_request() {
     let stage = Stage::leading();
     let long =
         partition(0, 1).with_committed_metadata(Some(StrBytes::from_string("x".repeat(4097))));
@@ -283,7 +283,7 @@ async fn a_non_coordinator_returns_an_error_at_every_version() {
 }
 
 #[tokio::test]
-async fn several_groups_are_fetched_at_once() {
+async fn one_offset_fetch_request_returns_the_offsets_of_several_groups() {
     let stage = Stage::leading();
     commit_at(&stage, 9, commit_request(vec![partition(0, 6)])).await;
     let mut request = fetch_request(8, Some(vec![0]));

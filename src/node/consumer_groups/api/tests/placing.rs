@@ -29,7 +29,7 @@ fn find_coordinator_returns_the_endpoint_at_every_version() {
 }
 
 #[test]
-fn a_missing_coordinator_is_an_error_at_every_version() {
+fn find_coordinator_encodes_coordinator_not_available_at_every_version() {
     for version in versions(ApiKey::FindCoordinator) {
         let error = missing(ResponseError::CoordinatorNotAvailable, "no leader");
         let response = response(version, vec![text("g")], vec![error]);

@@ -125,7 +125,7 @@ async fn a_later_plain_offset_commit_overrides_a_transactional_one() {
 }
 
 #[tokio::test]
-async fn the_offset_written_last_wins_whichever_transaction_commits_first() {
+async fn the_last_written_group_offset_wins_regardless_of_transaction_commit_order() {
     for order in [[PRODUCER, OTHER], [OTHER, PRODUCER]] {
         let stage = Stage::leading();
         let later = request(9).with_producer_id(ProducerId(OTHER));

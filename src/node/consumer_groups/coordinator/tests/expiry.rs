@@ -20,7 +20,7 @@ fn offsets_of_an_empty_group_expire_after_the_retention_time() {
 }
 
 #[test]
-fn a_group_without_offsets_is_removed_only_by_the_next_expiration_pass() {
+fn a_group_whose_last_offset_is_deleted_remains_until_offset_expiration_runs() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 1);
     bench.store_all();
@@ -66,7 +66,7 @@ fn the_retention_time_of_a_commit_overrides_the_brokers_retention_time() {
 }
 
 #[test]
-fn a_stable_group_keeps_only_the_offsets_of_its_subscriptions() {
+fn offsets_of_a_stable_group_expire_only_for_topics_it_does_not_subscribe_to() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 1);
     bench.commit_to("g", "u", 0, 1);

@@ -249,7 +249,7 @@ fn a_later_commit_replaces_an_earlier_one_even_with_a_lower_offset() {
 }
 
 #[test]
-fn a_reload_restores_the_stored_state() {
+fn the_coordinator_restores_groups_and_offsets_when_it_reloads_its_log() {
     let mut bench = Bench::new();
     bench.stable("members");
     bench.commit_to("simple", "t", 1, 7);
@@ -381,7 +381,7 @@ fn a_commit_too_large_for_a_record_is_rejected() {
 }
 
 #[test]
-fn an_empty_commit_completes_immediately() {
+fn an_offset_commit_without_offsets_succeeds_without_a_log_write() {
     let mut bench = Bench::new();
     let request = bench.request();
     let commit = OffsetCommit {

@@ -47,7 +47,7 @@ fn offsets_of_deleted_and_recreated_topics_are_purged() {
 }
 
 #[test]
-fn a_purge_keeps_an_in_flight_commit() {
+fn purging_offsets_of_a_deleted_topic_keeps_a_pending_commit_for_the_recreated_topic() {
     let mut bench = Bench::new();
     let [before, after] = [0; 2].map(|_| TopicId::random());
     bench.commit_for(before, "t", 100);
@@ -60,7 +60,7 @@ fn a_purge_keeps_an_in_flight_commit() {
 }
 
 #[test]
-fn a_purge_spares_the_offsets_of_an_open_transaction() {
+fn removing_offsets_of_deleted_topics_keeps_those_pending_in_an_open_transaction() {
     let (mut bench, mut other) = (Bench::new(), Bench::new());
     let [before, after] = [0; 2].map(|_| TopicId::random());
     bench.commit_for(before, "t", 100);
@@ -85,7 +85,7 @@ fn a_purge_spares_the_offsets_of_an_open_transaction() {
 }
 
 #[test]
-fn a_purge_adds_the_topic_id_to_offsets_stored_without_one() {
+fn offset_cleanup_fills_in_the_topic_id_of_offsets_stored_without_one() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 7);
     bench.store_all();

@@ -61,7 +61,7 @@ fn a_pending_member_can_leave() {
 }
 
 #[test]
-fn leaving_fails_the_members_pending_join() {
+fn a_pending_join_group_request_fails_when_its_member_leaves_the_group() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     bench.leave("b").unwrap();
@@ -71,7 +71,7 @@ fn leaving_fails_the_members_pending_join() {
 }
 
 #[test]
-fn leaving_fails_the_members_pending_sync() {
+fn a_pending_sync_group_request_fails_when_its_member_leaves() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     bench.join(member("a"));

@@ -138,7 +138,7 @@ fn a_static_rejoin_that_cannot_be_stored_fails_and_can_be_retried() {
 }
 
 #[test]
-fn a_static_rejoin_waits_for_a_rebalance_that_began_during_its_write() {
+fn a_static_member_joins_a_rebalance_that_starts_while_its_rejoin_is_being_stored() {
     let mut bench = pair();
     let b = bench.join(static_newcomer("ib", "b2"));
     let c = bench.join(newcomer("c"));
@@ -161,7 +161,7 @@ fn a_static_member_may_be_absent_until_its_session_timeout() {
 }
 
 #[test]
-fn a_restarted_new_static_member_does_not_expire_while_its_join_is_pending() {
+fn a_static_member_that_restarts_during_its_first_join_does_not_expire_while_it_waits() {
     let mut bench = pair();
     bench.join(static_newcomer("ic", "c"));
     let again = bench.join(static_newcomer("ic", "c2"));

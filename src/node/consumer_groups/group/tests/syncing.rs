@@ -63,7 +63,7 @@ fn a_rebalance_discards_an_assignment_that_is_being_stored() {
 }
 
 #[test]
-fn the_leaders_assignment_is_written_once() {
+fn a_repeated_sync_group_from_the_leader_does_not_store_a_second_assignment() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let first = bench.sync("a", 1, &["a"]);
@@ -148,7 +148,7 @@ fn a_heartbeat_with_a_wrong_generation_or_member_is_rejected() {
 }
 
 #[test]
-fn a_heartbeat_before_the_sync_succeeds() {
+fn a_heartbeat_between_join_group_and_sync_group_is_accepted() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     assert_eq!(bench.heartbeat("a", 1), Ok(()));

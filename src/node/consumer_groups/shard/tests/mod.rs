@@ -232,7 +232,7 @@ async fn queued_offset_commits_are_appended_as_one_batch() {
 }
 
 #[tokio::test]
-async fn a_new_leader_resumes_from_the_previous_leaders_state() {
+async fn a_new_coordinator_restores_groups_and_offsets_from_the_log() {
     let first = Stage::leading();
     first.commit(0, 1).await.unwrap();
     first.commit(0, 2).await.unwrap();
@@ -259,7 +259,7 @@ fn offset_value(offset: i64) -> OffsetValue {
 }
 
 #[tokio::test]
-async fn a_follower_has_read_the_log_before_it_leads() {
+async fn a_standby_coordinator_loads_committed_offsets_before_it_becomes_the_leader() {
     let stage = Stage::over(Arc::default());
     let value = offset_value(5);
     let (key, value) = (offset_key("g", "t", 0), value.encode());
@@ -307,7 +307,7 @@ async fn pending_requests_fail_when_leadership_ends() {
 }
 
 #[tokio::test]
-async fn regaining_leadership_reloads_the_log() {
+async fn the_coordinator_reloads_its_log_when_it_regains_partition_leadership() {
     let stage = Stage::leading();
     stage.commit(0, 1).await.unwrap();
     let elsewhere = Stage::over(Arc::clone(&stage.log));
@@ -357,7 +357,7 @@ async fn an_offset_commit_that_timed_out_but_was_stored_becomes_visible() {
 }
 
 #[tokio::test]
-async fn the_next_append_applies_an_earlier_one_that_timed_out_but_was_stored() {
+async fn an_offset_commit_that_timed_out_but_was_stored_takes_effect_with_the_next_commit() {
     let stage = Stage::leading();
     stage.log.mute_high_watermark_updates();
     stage
@@ -372,7 +372,7 @@ async fn the_next_append_applies_an_earlier_one_that_timed_out_but_was_stored() 
 }
 
 #[tokio::test]
-async fn an_offset_commit_appended_in_another_term_gets_not_coordinator() {
+async fn an_offset_commit_fails_with_not_coordinator_if_the_term_changes_before_its_append() {
     let stage = Stage::leading();
     stage.offset(0).await.unwrap();
     stage.log.set(Mode::TakeInTerm(9));
@@ -398,7 +398,7 @@ async fn an_unreadable_log_causes_coordinator_load_in_progress() {
 }
 
 #[tokio::test]
-async fn an_unknown_record_type_does_not_stop_loading() {
+async fn the_coordinator_skips_unknown_record_types_when_it_loads_its_log() {
     let log = Arc::new(MemoryLog::default());
     log.lead(1);
     log.put(Some(b"\x00\x09later"), Some(b"kind"));
@@ -421,7 +421,7 @@ async fn a_running_coordinator_removes_a_member_whose_session_times_out() {
 }
 
 #[tokio::test]
-async fn a_closed_shard_rejects_requests() {
+async fn a_closed_group_coordinator_rejects_requests_with_not_coordinator() {
     let stage = Stage::leading();
     stage.commit(0, 1).await.unwrap();
     let shard = Arc::clone(&stage.shard);

@@ -106,7 +106,8 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    /// Appends the aborted transactions to `out`. Open ones are encoded with their producers.
+    /// Serializes the list of aborted transactions to `out`. Open transactions are left out, because they are
+    /// serialized with each producer's state.
     pub fn encode(&self, out: &mut BytesMut) {
         out.put_u32(self.aborted.len() as u32);
         for aborted in &self.aborted {
@@ -118,11 +119,12 @@ impl Transactions {
 }
 
 impl ProducerTable {
-    /// Checks a transaction marker before it is appended. Fails if its coordinator epoch or producer epoch is stale. A
-    /// repeated marker is a duplicate, even if the next transaction has begun.
+    /// Checks whether a transaction marker is new or a duplicate, before it is appended. Fails if its coordinator epoch
+    /// or producer epoch is stale.
     ///
-    /// Duplicates are detected by the offset of the outcome in the coordinator's log. A marker with a newer coordinator
-    /// epoch is never a duplicate: that coordinator may have lost entries and reused their offsets.
+    /// A marker carries the offset of its commit or abort decision in the coordinator's log. That offset identifies a
+    /// duplicate even after the next transaction has begun. A marker with a newer coordinator epoch is never a
+    /// duplicate, because that coordinator may have lost entries and reused their offsets.
     pub fn check_marker(&self, marker: &Marker) -> Result<SequenceCheck, ResponseError> {
         let Some(producer) = self.by_id.get(&marker.producer_id) else {
             return Ok(SequenceCheck::Fresh);
@@ -149,8 +151,8 @@ impl ProducerTable {
         self.by_id.get(&producer_id)?.transaction.first_offset
     }
 
-    /// Captures the producer's transaction state, so that [`Self::check_transaction`] can detect a
-    /// later marker.
+    /// Captures the producer's transaction state. [`Self::check_transaction`] uses the result to detect whether a
+    /// commit or abort marker was written in the meantime.
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         let producer = self.by_id.get(&producer_id);
         let open = producer.filter(|producer| producer.transaction.first_offset.is_some());
@@ -227,7 +229,8 @@ impl ProducerTable {
         aborted.drain(..kept);
     }
 
-    /// The aborted transactions with records or a marker in `from..end`, by their first offset.
+    /// Returns the aborted transactions that overlap the offsets `from..end`, sorted by first offset. A transaction
+    /// extends to its abort marker.
     pub fn aborted_between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
         let aborted = &self.transactions.aborted;
         let skipped = aborted.partition_point(|aborted| aborted.last_offset < from);

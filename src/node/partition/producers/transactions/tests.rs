@@ -85,7 +85,7 @@ fn an_aborted_transaction_is_listed_for_ranges_that_overlap_it() {
 }
 
 #[test]
-fn a_marker_fences_earlier_epochs_and_coordinators() {
+fn a_transaction_marker_fences_older_producer_and_coordinator_epochs() {
     let mut table = opened();
     let newer = Marker {
         producer_epoch: 1,
@@ -111,7 +111,7 @@ fn a_marker_fences_earlier_epochs_and_coordinators() {
 }
 
 #[test]
-fn a_repeated_marker_does_not_end_the_next_transaction() {
+fn a_duplicate_commit_marker_does_not_end_the_next_transaction_of_the_producer() {
     let numbered = |outcome| Marker {
         outcome: Some(outcome),
         ..marker(TransactionResult::Commit)
@@ -131,7 +131,7 @@ fn a_repeated_marker_does_not_end_the_next_transaction() {
 }
 
 #[test]
-fn the_next_transaction_continues_the_sequence() {
+fn producer_sequence_numbers_continue_from_one_transaction_to_the_next() {
     let mut table = opened();
     table.end_transaction(&marker(TransactionResult::Commit), 11);
     let next = table.check(&key(0, 11), [].iter(), 0);
@@ -139,7 +139,7 @@ fn the_next_transaction_continues_the_sequence() {
 }
 
 #[test]
-fn a_batch_verified_before_a_marker_is_rejected_after_it() {
+fn a_batch_is_rejected_if_its_transaction_ends_between_verification_and_append() {
     let mut table = opened();
     let guard = table.transaction_guard(PRODUCER);
     assert!(guard.is_open(0) && !guard.is_open(1));
@@ -156,7 +156,7 @@ fn a_batch_verified_before_a_marker_is_rejected_after_it() {
 }
 
 #[test]
-fn a_batch_verified_before_a_marker_is_rejected_even_if_no_transaction_was_open() {
+fn a_transaction_marker_invalidates_earlier_verifications_even_with_no_open_transaction() {
     let mut table = ProducerTable::default();
     let guard = table.transaction_guard(PRODUCER);
     table.end_transaction(&marker(TransactionResult::Abort), 5);
@@ -267,7 +267,7 @@ proptest! {
 }
 
 #[test]
-fn a_later_coordinator_that_has_lost_entries_can_end_a_transaction() {
+fn a_partition_accepts_abort_markers_from_a_newer_coordinator_that_lost_log_entries() {
     let numbered = |coordinator_epoch, outcome| Marker {
         coordinator_epoch,
         outcome: Some(outcome),
@@ -287,7 +287,7 @@ fn a_later_coordinator_that_has_lost_entries_can_end_a_transaction() {
 }
 
 #[test]
-fn a_marker_restored_after_data_loss_is_accepted_only_if_it_was_not_applied_before() {
+fn a_commit_marker_resent_after_data_loss_is_appended_only_if_it_is_not_a_duplicate() {
     let mut table = opened();
     let first = Marker {
         outcome: Some(5),

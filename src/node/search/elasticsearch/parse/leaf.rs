@@ -91,8 +91,8 @@ pub fn one_term(field: &Field, value: Scalar) -> Query {
     }
 }
 
-/// A query for words in a field. For `404` it also finds the number, and for `true` the boolean. Fails if the
-/// field holds only numbers or dates and `text` is not one.
+/// Builds a query that matches the words of `text` in `field`. Text such as `404` or `true` also matches the number or
+/// boolean. Fails if the field holds only numbers or dates and `text` does not parse as such a value.
 pub fn in_field(field: &Field, text: String, words: Operator) -> Parsed<Query> {
     if has_values(field) {
         // Only the value `now` needs the current time, and an exact match with `now` is useless. So
@@ -128,8 +128,11 @@ fn exactly(field: &Field, wanted: &[Value], now_ms: i64) -> Parsed<Query> {
     Ok(any_of(terms.into_iter().chain(spans)))
 }
 
-/// A query for adjacent words in a field. If `text` is a date, it matches the whole day or month. Fails if
-/// the field holds only numbers or dates and `text` is not one.
+/// Builds a query that matches `text` as a phrase in `field`. `slop` is how many positions the words may be out of
+/// place.
+///
+/// If `text` names a day or month, the query also matches dates in that period. Fails if a numeric or date field cannot
+/// hold `text`.
 pub fn phrase_query(field: &Field, text: String, slop: u32) -> Parsed<Query> {
     if has_values(field) {
         return in_field(field, text, Operator::Any);
@@ -261,8 +264,8 @@ pub fn regexp(field: &Field, text: String) -> Parsed<Query> {
     Ok(Query::Regexp { field, pattern })
 }
 
-/// Parses a `prefix`, `wildcard` or `regexp` query. Fails on an invalid field or option, or if `query`
-/// rejects the pattern.
+/// Parses the body of a `prefix`, `wildcard` or `regexp` query, as named by `kind`. The callback `query` builds the
+/// result from the field and the pattern. Fails on an invalid field or option, or if the callback fails.
 pub fn pattern(
     kind: &str,
     body: &Value,

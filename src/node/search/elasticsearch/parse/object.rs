@@ -13,8 +13,8 @@ pub struct RequestObject<'a> {
 }
 
 impl<'a> RequestObject<'a> {
-    /// Wraps a JSON object, which errors call `place`. Fails if `value` is not an object, or has a key that is not in
-    /// the comma-separated list `known`.
+    /// Wraps a JSON object of a request. `place` is its name in error messages. Fails if `value` is not an object, or
+    /// has a key that is not in the comma-separated list `known`.
     pub fn new(place: &'a str, value: &'a Value, known: &str) -> Parsed<Self> {
         let object = Self::open(place, value)?;
         match object.fields.keys().find(|key| !lists(known, key)) {
@@ -26,7 +26,8 @@ impl<'a> RequestObject<'a> {
         }
     }
 
-    /// Wraps a JSON object with any keys, which errors call `place`. Fails if `value` is not an object.
+    /// Wraps a JSON object without checking its keys. `place` is the object's name in error messages. Fails if `value`
+    /// is not an object.
     pub fn open(place: &'a str, value: &'a Value) -> Parsed<Self> {
         match value {
             Value::Object(fields) => Ok(Self { place, fields }),
@@ -165,7 +166,8 @@ pub fn list(value: &Value) -> &[Value] {
     }
 }
 
-/// Reads a string or an array of strings. Fails on any other value.
+/// Reads a JSON string or an array of strings as a list. Fails on any other value. `place` names the value's location
+/// in the request, for the error message.
 pub fn texts(place: &str, value: &Value) -> Parsed<Vec<String>> {
     let text = |value: &Value| match value {
         Value::String(text) => Ok(text.clone()),
@@ -174,7 +176,8 @@ pub fn texts(place: &str, value: &Value) -> Parsed<Vec<String>> {
     list(value).iter().map(text).collect()
 }
 
-/// Returns a string. Converts a number or a boolean to text. Fails on null, an array or an object.
+/// Converts a JSON string, number or boolean to text. Fails on any other type; the error names `place` as the value's
+/// location in the request.
 pub fn plain_text(place: &str, value: &Value) -> Parsed<String> {
     match value {
         Value::String(text) => Ok(text.clone()),

@@ -51,7 +51,7 @@ pub struct SearchRequest {
 }
 
 impl SearchRequest {
-    /// Hits are counted exactly up to this number; `None` if they are not counted.
+    /// Returns the limit up to which the search counts its total hits exactly. `None` if counting is turned off.
     pub fn count_to(&self) -> Option<u64> {
         match self.search_query.count_to {
             0 => None,

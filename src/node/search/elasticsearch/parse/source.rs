@@ -59,8 +59,8 @@ impl SourceFilter {
         })
     }
 
-    /// Filters the JSON text of a document; `None` if nothing is wanted. The remaining parts keep
-    /// their order, and their numbers are not changed.
+    /// Applies the `_source` filter to a document's JSON text. The kept fields stay in order, and numbers keep their
+    /// exact digits. Returns `None` if `_source` is disabled or the text is not JSON.
     pub fn apply(&self, source: String) -> Option<Box<RawValue>> {
         let source = RawValue::from_string(source).ok()?;
         match self {
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_must_match_the_whole_text() {
+    fn a_source_filter_wildcard_pattern_must_match_the_whole_field_path() {
         for (pattern, text) in [
             ("*", ""),
             ("a*", "a"),

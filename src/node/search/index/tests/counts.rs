@@ -80,7 +80,7 @@ impl Talk {
 }
 
 #[test]
-fn a_terms_aggregation_over_many_splits_has_exact_counts() {
+fn a_terms_aggregation_has_exact_counts_on_an_index_with_many_unmerged_parts() {
     let talk = Talk::of(20);
     let total: u64 = talk.counts.values().sum();
     for size in [1, 3, 10, 40, 200] {
@@ -126,7 +126,7 @@ fn nested_terms_aggregations_are_counted_exactly() {
 
 /// Each node truncates its list of terms, and the error bound covers what is missing.
 #[test]
-fn merging_across_nodes_reports_the_doc_count_error_bound() {
+fn a_terms_aggregation_merged_across_nodes_reports_doc_count_error_upper_bound() {
     let talk = Talk::of(12);
     let terms = json!({ "field": "w.keyword", "size": 5, "segment_size": 6 });
     let asked = json!({ "t": { "terms": terms } });
@@ -189,7 +189,7 @@ fn intermediate_aggregation_results_round_trip_through_messagepack() {
 }
 
 #[test]
-fn aggregations_are_merged_across_splits_and_partitions() {
+fn aggregations_are_merged_across_index_segments_and_partitions() {
     let mut fixture = Fixture::of(&[r#"{"level":"warn","ms":10}"#, r#"{"level":"info","ms":20}"#]);
     fixture.push(&[r#"{"level":"warn","ms":40}"#, "no level"]);
     fixture.settle();

@@ -25,7 +25,7 @@ fn is_complete(fixture: &Fixture) {
 }
 
 #[test]
-fn splits_stay_in_memory_until_enough_records_accumulate_to_seal_them() {
+fn index_segments_stay_in_memory_until_there_are_enough_records_to_write_them_to_disk() {
     let mut fixture = Fixture::new();
     fixture.push_many(3000);
     fixture.settle();
@@ -45,7 +45,7 @@ fn splits_stay_in_memory_until_enough_records_accumulate_to_seal_them() {
 }
 
 #[test]
-fn small_splits_are_merged() {
+fn the_search_index_merges_its_small_parts_without_losing_records() {
     let mut fixture = Fixture::new();
     for _ in 0..64 {
         fixture.push_many(10);
@@ -64,7 +64,7 @@ fn small_splits_are_merged() {
 }
 
 #[test]
-fn sealed_splits_are_merged_into_larger_ones() {
+fn the_search_index_merges_its_small_on_disk_parts_into_larger_ones() {
     let mut fixture = Fixture::new();
     fixture.push_many(340_000);
     fixture.settle();
@@ -93,7 +93,7 @@ fn a_restart_reuses_splits_on_disk_and_indexes_the_rest() {
 }
 
 #[test]
-fn only_committed_records_are_found() {
+fn a_search_returns_only_committed_records() {
     let mut fixture = Fixture::new();
     fixture.push_many(2500);
     // The high watermark is always between batches. If it were inside one, the whole batch would
@@ -109,7 +109,7 @@ fn only_committed_records_are_found() {
 }
 
 #[test]
-fn a_large_backlog_is_reported_as_lag_and_does_not_delay_a_search() {
+fn a_search_does_not_wait_for_a_large_backlog_of_records_to_be_indexed() {
     let mut fixture = Fixture::new();
     fixture.push_many(25_000);
     let below = fixture.below();
@@ -159,7 +159,7 @@ fn file(split: &std::path::Path, ending: &str) -> PathBuf {
 }
 
 #[test]
-fn a_flipped_bit_in_a_split_is_detected() {
+fn the_search_index_rebuilds_a_file_with_a_flipped_bit_after_a_restart() {
     for ending in [".idx", ".term", ".pos", ".fast", ".fieldnorm"] {
         heals_from(|split| {
             let file = file(split, ending);
@@ -172,7 +172,7 @@ fn a_flipped_bit_in_a_split_is_detected() {
 }
 
 #[test]
-fn a_missing_split_file_is_detected() {
+fn the_search_index_recovers_from_a_missing_index_file() {
     heals_from(|split| fs::remove_file(file(split, ".fast")).unwrap());
     heals_from(|split| fs::remove_file(file(split, "meta.json")).unwrap());
     heals_from(|split| fs::remove_file(file(split, "manifest")).unwrap());
@@ -190,7 +190,7 @@ fn a_truncated_split_file_is_detected() {
 }
 
 #[test]
-fn a_split_file_truncated_while_open_is_an_error() {
+fn a_search_returns_an_error_if_an_open_index_file_was_truncated() {
     for ending in [".idx", ".fast"] {
         let mut fixture = Fixture::new();
         fixture.push_many(20_000);
@@ -214,7 +214,7 @@ fn a_split_file_truncated_while_open_is_an_error() {
 }
 
 #[test]
-fn a_removed_split_stays_readable_for_running_searches() {
+fn an_open_index_split_stays_searchable_after_its_files_are_deleted() {
     let mut fixture = Fixture::new();
     fixture.push_many(20_000);
     fixture.settle();
@@ -223,7 +223,7 @@ fn a_removed_split_stays_readable_for_running_searches() {
 }
 
 #[test]
-fn splits_of_another_partition_and_leftover_build_directories_are_removed() {
+fn a_reopened_search_index_removes_unfinished_files_and_files_of_other_partitions() {
     let mut fixture = Fixture::new();
     fixture.push_many(61_000);
     fixture.settle();
@@ -257,7 +257,7 @@ fn splits_of_another_partition_and_leftover_build_directories_are_removed() {
 }
 
 #[test]
-fn the_longer_of_two_overlapping_splits_is_used() {
+fn a_restart_keeps_only_the_larger_of_two_index_parts_with_overlapping_offsets() {
     let mut fixture = Fixture::new();
     fixture.push_many(160_000);
     let mut turn = fixture.index.blocking_lock();
@@ -283,7 +283,7 @@ fn the_longer_of_two_overlapping_splits_is_used() {
 }
 
 #[test]
-fn splits_of_a_diverged_log_are_rebuilt() {
+fn the_search_index_is_rebuilt_after_indexed_records_are_replaced_in_the_log() {
     let mut fixture = Fixture::new();
     fixture.push_many(20_000);
     fixture.push_many(20_000);
@@ -342,7 +342,7 @@ fn compact(log: &GroupLog, upto: i64) {
 }
 
 #[test]
-fn records_removed_by_compaction_are_not_found() {
+fn a_search_does_not_return_records_removed_by_compaction() {
     let mut fixture = Fixture::new();
     fixture.push_many(45_000);
     fixture.settle();
@@ -365,7 +365,7 @@ fn records_removed_by_compaction_are_not_found() {
 }
 
 #[test]
-fn records_deleted_by_a_client_are_not_found() {
+fn a_search_does_not_return_records_deleted_by_a_client() {
     let mut fixture = Fixture::new();
     fixture.push_many(45_000);
     fixture.settle();
@@ -381,7 +381,7 @@ fn records_deleted_by_a_client_are_not_found() {
 }
 
 #[test]
-fn in_memory_splits_of_a_deposed_leader_are_dropped_and_rebuilt() {
+fn the_search_index_rebuilds_its_in_memory_parts_after_they_are_dropped() {
     let mut fixture = Fixture::new();
     fixture.push_many(22_000);
     fixture.settle();
@@ -392,7 +392,7 @@ fn in_memory_splits_of_a_deposed_leader_are_dropped_and_rebuilt() {
 }
 
 #[test]
-fn a_gap_between_splits_is_indexed() {
+fn the_records_of_a_deleted_index_split_are_indexed_again_after_a_restart() {
     let mut fixture = Fixture::new();
     // A short first batch, so that the index splits start inside batches.
     fixture.push_many(7);

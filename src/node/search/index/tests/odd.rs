@@ -20,7 +20,7 @@ fn is_found_by_offset(fixture: &Fixture) {
 }
 
 #[test]
-fn documents_beyond_the_indexing_limits_are_capped_and_still_found() {
+fn documents_that_exceed_the_indexing_limits_are_still_searchable() {
     let deep = format!("{}\"bottom\"{}", "{\"a\":".repeat(100), "}".repeat(100));
     let absurd = format!("{}1{}", "{\"a\":".repeat(5000), "}".repeat(5000));
     let wide: Vec<String> = (0..5000)
@@ -80,7 +80,7 @@ fn tombstones_and_binary_values_are_found_by_key_and_offset() {
 }
 
 #[test]
-fn records_of_aborted_transactions_are_not_found() {
+fn a_search_does_not_return_records_of_aborted_transactions() {
     let marker = Marker {
         producer_id: 7,
         producer_epoch: 0,
@@ -111,7 +111,7 @@ fn records_of_aborted_transactions_are_not_found() {
 }
 
 #[test]
-fn keyword_and_key_length_limits_count_characters() {
+fn the_length_limit_for_indexed_keywords_and_keys_counts_characters_not_bytes() {
     let wide = "ü".repeat(200);
     let longer = "ü".repeat(257);
     let mut fixture = Fixture::new();
@@ -197,7 +197,7 @@ fn a_batch_that_cannot_be_decompressed_is_skipped() {
 }
 
 #[test]
-fn the_mapping_has_one_type_for_each_path() {
+fn the_index_mapping_infers_one_type_per_json_field_even_from_mixed_values() {
     let fixture = Fixture::of(&[
         r#"{"a":1,"b":true,"c":"x","d":"2026-01-01","e":{"f":1}}"#,
         r#"{"a":1.5,"b":"no","c":["y","z"],"d":"2026-01-02","e":{"f":null}}"#,
@@ -264,7 +264,7 @@ proptest! {
 }
 
 #[test]
-fn excluded_sources_do_not_count_toward_the_response_size_limit() {
+fn record_values_omitted_from_search_hits_do_not_count_toward_the_response_size_limit() {
     let mut fixture = Fixture::new();
     let large = "x".repeat(900_000);
     let headers = [(Bytes::from("trace"), Some(Bytes::from("7")))];

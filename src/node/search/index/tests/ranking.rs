@@ -82,7 +82,7 @@ fn hits_are_sorted_by_field_with_missing_values_last() {
 }
 
 #[test]
-fn a_page_has_the_top_hits_and_the_total_is_capped() {
+fn a_search_limits_its_hits_and_its_total_count_as_requested() {
     let mut fixture = Fixture::new();
     fixture.push_many(12_000);
     fixture.settle();
@@ -177,7 +177,7 @@ fn skipping_low_scores_does_not_change_the_top_hits() {
 }
 
 #[test]
-fn tied_scores_return_the_first_hits_and_count_all_hits() {
+fn a_search_returns_hits_with_equal_scores_in_offset_order() {
     let mut fixture = Fixture::new();
     fixture.push_many(28_000);
     fixture.settle();
@@ -221,7 +221,7 @@ fn tied_scores_return_the_first_hits_and_count_all_hits() {
 }
 
 #[test]
-fn the_document_timestamp_falls_back_to_the_record_timestamp() {
+fn search_uses_the_kafka_timestamp_if_the_json_value_has_no_valid_timestamp() {
     let fixture = Fixture::of(&[
         r#"{"@timestamp":"1970-01-01T00:01:00Z","paid":"1970-01-01T00:00:09.5Z"}"#,
         r#"{"@timestamp":"no time"}"#,

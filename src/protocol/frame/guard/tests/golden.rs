@@ -34,7 +34,7 @@ fn parse(line: &str) -> (Subject, Vec<u8>) {
 }
 
 #[test]
-fn frames_of_an_independent_encoder_are_validated_and_decoded() {
+fn the_decoder_accepts_frames_encoded_by_an_independent_kafka_implementation() {
     let mut seen = 0;
     for (subject, frame) in FRAMES
         .lines()

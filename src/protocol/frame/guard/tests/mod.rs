@@ -124,7 +124,7 @@ fn flexible_messages_have_flexible_headers() {
 }
 
 #[test]
-fn validation_consumes_every_byte_of_an_encoded_message() {
+fn the_frame_validator_accepts_valid_messages_of_every_api_and_version() {
     for subject in subjects() {
         for seed in SEEDS {
             let made = make(subject, Plan::Valid, seed);
@@ -138,7 +138,7 @@ fn validation_consumes_every_byte_of_an_encoded_message() {
 }
 
 #[test]
-fn the_schema_has_every_tagged_field_of_the_codec() {
+fn the_frame_validation_schema_covers_every_tagged_field_that_the_decoder_knows() {
     for subject in subjects() {
         for tag in 0..10 {
             let made = make(subject, Plan::StrayTag(tag), 1);
@@ -158,7 +158,7 @@ fn the_schema_has_every_tagged_field_of_the_codec() {
 }
 
 #[test]
-fn null_is_refused_where_the_codec_refuses_it() {
+fn the_frame_validator_and_the_decoder_both_reject_null_in_non_nullable_fields() {
     for subject in subjects() {
         let strict = make(subject, Plan::Valid, 2).strict;
         for which in 0..strict {
@@ -258,7 +258,7 @@ fn a_count_larger_than_the_remaining_frame_is_rejected() {
 }
 
 #[test]
-fn a_frame_of_too_many_tiny_elements_is_refused() {
+fn a_request_that_exceeds_the_limit_on_array_elements_is_rejected() {
     let subject = Subject {
         key: ApiKey::DeleteTopics,
         version: 1,

@@ -18,7 +18,7 @@ fn nodes() -> [MetadataSeen; 3] {
 }
 
 #[test]
-fn nodes_with_equal_metadata_pass() {
+fn the_metadata_check_passes_if_all_nodes_report_the_same_metadata() {
     assert_eq!(result(nodes()), InvariantResult::Passed);
     let [one, two, mut three] = nodes();
     three.topics[0].partitions[0].isr.reverse();
@@ -73,7 +73,7 @@ fn a_record_with_a_higher_leader_epoch_than_the_final_metadata_is_a_violation() 
 }
 
 #[test]
-fn a_node_without_a_metadata_response_is_inconclusive() {
+fn the_check_is_inconclusive_if_the_metadata_response_of_a_node_is_missing() {
     assert_eq!(
         result(nodes().into_iter().take(2)),
         InvariantResult::Unknown
@@ -82,7 +82,7 @@ fn a_node_without_a_metadata_response_is_inconclusive() {
 }
 
 #[test]
-fn the_last_response_of_each_node_is_compared() {
+fn the_checker_compares_only_the_latest_metadata_response_of_each_node() {
     let early = MetadataSeen {
         at: Micros(5),
         ..metadata(3, 1, 1)
@@ -102,7 +102,7 @@ fn the_last_response_of_each_node_is_compared() {
 }
 
 #[test]
-fn a_topic_missing_from_all_nodes_is_a_violation() {
+fn the_check_fails_if_no_node_lists_a_topic_that_was_never_deleted() {
     let empty = nodes().map(|seen| MetadataSeen {
         topics: Vec::new(),
         ..seen
@@ -123,14 +123,14 @@ fn a_topic_missing_from_all_nodes_is_a_violation() {
 }
 
 #[test]
-fn a_broker_that_one_node_does_not_list_is_a_violation() {
+fn the_checker_reports_a_broker_that_is_missing_from_the_metadata_of_one_node() {
     let mut seen = nodes();
     seen[1].brokers = NODES[..2].into();
     assert_eq!(result(seen), InvariantResult::Failed);
 }
 
 #[test]
-fn metadata_from_before_the_final_checks_is_inconclusive() {
+fn the_metadata_check_is_inconclusive_if_nodes_disagree_in_an_unfinished_run() {
     let differ = || {
         let reported = [metadata(1, 2, 4), metadata(2, 2, 4), metadata(3, 1, 3)];
         reported.map(Event::Metadata)
@@ -173,7 +173,7 @@ fn with_earlier(change: impl FnOnce(&mut MetadataSeen)) -> InvariantResult {
 }
 
 #[test]
-fn earlier_metadata_may_be_stale_but_must_be_valid() {
+fn the_metadata_check_accepts_stale_but_not_invalid_responses_during_a_run() {
     let stale = with_earlier(|seen| seen.topics[0].partitions[0].isr.clear());
     assert_eq!(stale, InvariantResult::Passed);
     let changes: [fn(&mut MetadataSeen); 9] = [
@@ -197,14 +197,14 @@ fn earlier_metadata_may_be_stale_but_must_be_valid() {
 }
 
 #[test]
-fn a_broker_that_only_one_node_lists_is_a_violation() {
+fn the_metadata_check_fails_if_one_node_lists_a_broker_that_the_others_do_not() {
     let mut seen = nodes();
     seen[1].brokers.push(NodeId(9));
     assert_eq!(result(seen), InvariantResult::Failed);
 }
 
 #[test]
-fn the_description_of_a_topic_has_an_error_code_only_if_it_is_not_zero() {
+fn the_metadata_check_shows_the_error_code_of_a_topic_only_if_it_is_nonzero() {
     let mut topic = metadata(1, 2, 4).topics.remove(0);
     assert_eq!(super::show(&topic).get("t"), None);
     topic.error = 5;

@@ -38,6 +38,8 @@ impl<'a> FrameReader<'a> {
         }
     }
 
+    /// Reads the next Kafka frame and queues it with its arrival time. Marks the reader as closed at the end of the
+    /// stream or on an error.
     pub async fn read(&mut self) {
         let Some(Ok(frame)) = self.frames.next().await else {
             self.is_open = false;
@@ -62,7 +64,8 @@ impl<'a> FrameReader<'a> {
         self.arrived.front().map(|(at, _)| *at)
     }
 
-    /// The next frame, after the connection's delay.
+    /// Returns the next Kafka frame, after holding it back for any delay that is injected into `connection`. Returns
+    /// `None` at the end of the stream.
     pub async fn next(&mut self, connection: &ClientConnection) -> Option<Bytes> {
         let arrived = self.first().await?;
         let mut faults = connection.route.faults.subscribe();
@@ -77,7 +80,8 @@ impl<'a> FrameReader<'a> {
         self.arrived.pop_front().map(|(_, frame)| frame)
     }
 
-    /// Reads on until `wait` ends. Returns false if the other side closes the connection first.
+    /// Returns whether the connection stays open until the future `wait` completes. Keeps reading in the meantime, to
+    /// notice if the peer closes the connection.
     pub async fn stays_open_during(&mut self, wait: impl Future<Output = ()>) -> bool {
         tokio::select! {
             biased;

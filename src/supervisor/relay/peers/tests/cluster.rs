@@ -53,7 +53,7 @@ impl Cluster {
 }
 
 #[tokio::test]
-async fn every_ordered_pair_has_its_own_relay() {
+async fn each_direction_between_two_nodes_has_its_own_relay() {
     let cluster = Cluster::new(3).await;
     let mut addresses = BTreeSet::new();
     for (from, to) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
@@ -65,7 +65,7 @@ async fn every_ordered_pair_has_its_own_relay() {
 }
 
 #[tokio::test]
-async fn a_cut_is_one_way_on_both_connections_of_the_pair() {
+async fn a_one_way_link_cut_drops_data_regardless_of_which_node_opened_the_connection() {
     let cluster = Cluster::new(2).await;
     let (mut one_dialed, mut two_accepted) = cluster.connected(ONE, TWO).await;
     let (mut two_dialed, mut one_accepted) = cluster.connected(TWO, ONE).await;
@@ -89,7 +89,7 @@ async fn a_cut_is_one_way_on_both_connections_of_the_pair() {
 }
 
 #[tokio::test]
-async fn a_partition_separates_nodes_and_faults_combine() {
+async fn a_network_partition_and_a_link_cut_can_be_active_at_the_same_time() {
     let cluster = Cluster::new(3).await;
     let (mut one, mut two) = cluster.connected(ONE, TWO).await;
     let (mut third, mut second) = cluster.connected(THREE, TWO).await;
@@ -114,7 +114,7 @@ async fn a_partition_separates_nodes_and_faults_combine() {
 }
 
 #[tokio::test]
-async fn healing_one_cut_leaks_no_bytes_through_another() {
+async fn a_blocked_link_forwards_no_bytes_while_another_link_is_being_unblocked() {
     let cluster = Cluster::new(3).await;
     let (mut one, mut two) = cluster.connected(ONE, TWO).await;
     let [stays, ends] = [TWO, THREE].map(|to| LinkFault::Cut { from: ONE, to });
@@ -128,7 +128,7 @@ async fn healing_one_cut_leaks_no_bytes_through_another() {
 }
 
 #[tokio::test]
-async fn a_probe_does_not_mistake_a_silent_node_or_a_slow_link_for_a_cut() {
+async fn a_link_probe_does_not_mistake_an_unresponsive_node_or_a_delay_for_dropped_traffic() {
     let cluster = Cluster::new(2).await;
     let probe = cluster.relays.probes(&crate::model::Engine::Own).remove(0);
     let slow = LinkFault::Slow {

@@ -134,7 +134,7 @@ async fn receive(socket: &mut (impl AsyncReadExt + Unpin), block: &[u8], times: 
 }
 
 #[tokio::test]
-async fn fifty_megabytes_pass_intact_both_ways_at_once() {
+async fn the_relay_forwards_fifty_megabytes_intact_in_both_directions_at_once() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     let block = block();
@@ -152,7 +152,7 @@ async fn fifty_megabytes_pass_intact_both_ways_at_once() {
 }
 
 #[tokio::test]
-async fn bytes_pass_intact_while_faults_come_and_go() {
+async fn the_relay_forwards_bytes_unchanged_while_delays_are_turned_on_and_off() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     let block = block();
@@ -199,7 +199,7 @@ async fn a_refused_upstream_connection_resets_the_client() {
 }
 
 #[tokio::test]
-async fn closing_one_side_resets_the_other() {
+async fn the_proxy_resets_the_other_end_of_a_connection_when_one_end_closes() {
     let stage = Stage::new().await;
     let (mut client, server) = stage.connected().await;
     drop(server);
@@ -219,7 +219,7 @@ async fn closing_one_side_resets_the_other() {
 }
 
 #[tokio::test]
-async fn a_drop_blocks_bytes_and_healing_resets_the_connection() {
+async fn a_relay_resets_its_connections_when_a_packet_drop_fault_is_healed() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     stage.control.set(Drop, Pass);
@@ -237,7 +237,7 @@ async fn a_drop_blocks_bytes_and_healing_resets_the_connection() {
 }
 
 #[tokio::test]
-async fn a_connection_opened_during_a_drop_is_held_and_reset_on_heal() {
+async fn a_connection_opened_while_the_relay_drops_traffic_is_reset_when_the_fault_ends() {
     let stage = Stage::new().await;
     for (forward, backward) in [(Drop, Pass), (Pass, Drop)] {
         stage.control.set(forward, backward);
@@ -252,7 +252,7 @@ async fn a_connection_opened_during_a_drop_is_held_and_reset_on_heal() {
 }
 
 #[tokio::test]
-async fn a_connection_abandoned_during_a_drop_is_released() {
+async fn the_relay_releases_a_connection_that_the_client_closes_while_traffic_is_dropped() {
     let stage = Stage::new().await;
     stage.control.set(Pass, Drop);
     let mut client = stage.dial().await;
@@ -263,7 +263,7 @@ async fn a_connection_abandoned_during_a_drop_is_released() {
 }
 
 #[tokio::test]
-async fn a_close_during_a_drop_reaches_the_peer_only_on_heal() {
+async fn a_relay_that_drops_traffic_hides_a_connection_close_until_the_fault_ends() {
     let stage = Stage::new().await;
     let (mut client, server) = stage.connected().await;
     stage.control.set(Drop, Drop);

@@ -118,7 +118,7 @@ fn epoch_0_opens_a_fetch_session_and_epoch_1_updates_its_partitions() {
 }
 
 #[test]
-fn an_unknown_session_and_a_wrong_epoch_are_refused() {
+fn a_fetch_with_an_unknown_session_id_or_a_wrong_session_epoch_is_rejected() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     assert_eq!(stage.begin(&mut asks(99, 1, &[])), Err(70));
@@ -191,7 +191,7 @@ fn a_fetch_session_closes_when_its_last_partition_is_removed() {
 }
 
 #[test]
-fn only_changed_partitions_are_sent() {
+fn an_incremental_fetch_response_contains_only_changed_partitions() {
     let mut stage = Stage::new();
     let id = stage.start(2);
     assert_eq!(stage.answer(id, vec![data(0, 5), data(1, 0)]), [0, 1]);
@@ -211,7 +211,7 @@ fn only_changed_partitions_are_sent() {
 }
 
 #[test]
-fn a_partition_is_sent_while_it_has_an_error_and_once_after_it_recovers() {
+fn a_fetch_session_returns_a_partition_while_it_has_an_error_and_once_after_it_recovers() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     let lost = PartitionData::default()
@@ -229,7 +229,7 @@ fn a_partition_is_sent_while_it_has_an_error_and_once_after_it_recovers() {
 }
 
 #[test]
-fn an_empty_response_keeps_the_session_and_its_unsent_changes() {
+fn a_partition_update_omitted_from_an_empty_fetch_response_is_sent_in_the_next_one() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     assert_eq!(stage.answer(id, Vec::new()), [0; 0]);
@@ -248,7 +248,7 @@ fn a_response_for_a_stale_session_epoch_is_rejected() {
 }
 
 #[test]
-fn partitions_whose_records_were_sent_are_read_last() {
+fn a_fetch_session_moves_partitions_that_returned_records_to_the_end_of_its_order() {
     let mut stage = Stage::new();
     let id = stage.start(4);
     let all = vec![with_records(0), data(1, 0), with_records(2), data(3, 0)];
@@ -297,7 +297,7 @@ fn the_least_recently_used_session_is_evicted() {
 }
 
 #[test]
-fn a_larger_session_evicts_the_smallest_one_used_for_over_two_minutes() {
+fn a_full_cache_evicts_the_smallest_session_older_than_two_minutes_for_a_larger_one() {
     let (mut stage, ids) = full_stage();
     stage.now += EVICTION_AGE + Duration::from_secs(1);
     for id in &ids {

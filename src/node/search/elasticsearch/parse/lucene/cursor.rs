@@ -106,7 +106,8 @@ impl<'t> Cursor<'t> {
         Some(name)
     }
 
-    /// The next word; an error that says `expected` if something else comes next.
+    /// Reads the next word of the query. If something else comes next, fails with an error that includes the text
+    /// `expected`.
     pub fn word(&mut self, expected: &str) -> Parsed<Word<'t>> {
         self.rest = self.rest.trim_start();
         match word_length(self.rest, WORD_ENDS) {

@@ -190,7 +190,7 @@ fn term_queries_are_parsed() {
 }
 
 #[test]
-fn date_range_bounds_round_according_to_their_operator() {
+fn a_date_bound_rounds_down_for_gte_and_lt_and_up_for_gt_and_lte() {
     let day = |day: i64| Scalar::Date(day * DAY);
     let range = |bounds: Value| parsed(&json!({ "range": { "_timestamp": bounds } }));
     let expected = |lower, upper| Query::Range {

@@ -73,6 +73,9 @@ def crash_test(binary, mistake, side):
     if side == "bug":
         assert re.fullmatch(mistake.round, data["rounds"][-1]["round"]), data["text"]
         assert data["findings"][0]["kind"] == mistake.finding, data["text"]
+    else:
+        passed = [result["round"] for result in data["rounds"] if result["result"] == "pass"]
+        assert any(re.fullmatch(mistake.round, name) for name in passed), data["text"]
 
 
 def cases(binary):

@@ -67,17 +67,13 @@ fn the_crash_test_fails_an_application_that_commits_offsets_before_producing() {
 
 #[test]
 fn a_consumer_that_commits_after_processing_is_judged_at_least_once_not_exactly_once() {
-    let only = "--only=kill-before-produce,kill-before-offset-commit,no-offsets";
+    let only = "--only=kill-before-offset-commit,no-offsets";
     let (code, verdict) = crash_test(
         &User::new(),
         &["--feed=a", only, "--expect=a -> exec:cat ids"],
         SINK,
     );
-    assert_eq!(
-        (code, results(&verdict)),
-        (0, vec!["pass", "skipped", "pass", "pass"]),
-        "{verdict}"
-    );
+    assert_eq!((code, results(&verdict)), (0, vec!["pass"; 3]), "{verdict}");
     let (code, verdict) = crash_test(
         &User::new(),
         &["--feed=a", only, "--expect=a => exec:cat ids"],
@@ -85,7 +81,7 @@ fn a_consumer_that_commits_after_processing_is_judged_at_least_once_not_exactly_
     );
     assert_eq!(
         (code, results(&verdict)),
-        (1, vec!["pass", "skipped", "fail"]),
+        (1, vec!["pass", "fail"]),
         "{verdict}"
     );
 }
@@ -126,4 +122,19 @@ fn the_crash_test_shows_the_output_of_a_service_that_exits_during_startup() {
     );
     let child = std::fs::read_to_string(user.path("tmp/child")).unwrap();
     gone_within(&[child.trim().parse().unwrap()], Duration::from_secs(1));
+}
+
+#[test]
+fn a_requested_round_that_does_not_apply_makes_the_verdict_unknown() {
+    let options = [
+        "--feed=a",
+        "--only=kill-before-produce",
+        "--expect=a -> exec:cat ids",
+    ];
+    let (code, verdict) = crash_test(&User::new(), &options, SINK);
+    assert_eq!(
+        (code, results(&verdict)),
+        (7, vec!["pass", "unknown"]),
+        "{verdict}"
+    );
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::env;
-use super::run::default_directory;
 use super::verdict::{self, VerdictArgs};
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
@@ -123,7 +122,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         launched.stop().await?;
         report
     })?;
-    let default = || default_directory().filter(|_| report.conclusion() != Conclusion::Pass);
+    let default = || (report.conclusion() != Conclusion::Pass).then(verdict::default_directory);
     Ok(verdict::outcome(
         printer,
         &report,
@@ -274,19 +273,22 @@ fn last_output(log: &Path) -> std::io::Result<Vec<String>> {
 fn repeat(round: Option<Round>) -> String {
     let mut words: Vec<String> = std::env::args_os()
         .skip(1)
-        .map(|word| {
-            shlex::try_quote(&word.to_string_lossy())
-                .expect("an argument has no NUL")
-                .into_owned()
-        })
+        .map(|word| word.to_string_lossy().into_owned())
         .collect();
-    let end = words.iter().position(|word| word == "--").unwrap_or(0);
-    if let Some(round) =
-        round.filter(|_| !words[..end].iter().any(|word| word.starts_with("--only")))
-    {
-        words.insert(end, format!("--only {round}"));
+    if let Some(round) = round {
+        let service = words.split_off(words.iter().position(|word| word == "--").unwrap_or(0));
+        while let Some(at) = words.iter().position(|word| word == "--only") {
+            words.drain(at..at + 2);
+        }
+        words.retain(|word| !word.starts_with("--only="));
+        words.extend(
+            [String::from("--only"), round.to_string()]
+                .into_iter()
+                .chain(service),
+        );
     }
-    format!("chronik-dev {}", words.join(" "))
+    let line = shlex::try_join(words.iter().map(String::as_str));
+    format!("chronik-dev {}", line.expect("an argument has no NUL"))
 }
 
 fn failure(error: CrashTestError, output: &[String]) -> Failure {

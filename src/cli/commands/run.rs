@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
 use std::process::ExitStatus;
 
 use nix::sys::signal::Signal;
@@ -230,7 +229,7 @@ async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> 
         report = verdict::check(cluster, &options) => report?,
         _ = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
     };
-    let default = || default_directory().filter(|_| report.conclusion() == Conclusion::Fail);
+    let default = || (report.conclusion() == Conclusion::Fail).then(verdict::default_directory);
     let mut outcome = verdict::outcome(
         printer,
         &report,
@@ -238,16 +237,6 @@ async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> 
     );
     outcome.data = json!({ "application": outcome.data });
     Ok(outcome)
-}
-
-/// Returns `report`, the default directory for the HTML report. Returns `None` if writing the report there would
-/// overwrite a file that is not an earlier report.
-pub fn default_directory() -> Option<&'static Path> {
-    let directory = Path::new("report");
-    let page = directory.join(verdict::PAGE);
-    let is_ours = std::fs::read_to_string(&page)
-        .is_ok_and(|html| html.contains("chronik-dev verdict</title>"));
-    (is_ours || !page.exists()).then_some(directory)
 }
 
 /// The user's command.

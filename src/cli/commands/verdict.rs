@@ -22,7 +22,8 @@ use crate::scenarios::report::{application_html, application_junit};
 use crate::supervisor::escape;
 
 pub const RECORDING_EXTENSION: &str = "msgpack";
-pub const PAGE: &str = "report.html";
+const JUNIT: &str = "junit.xml";
+const PAGE: &str = "report.html";
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -127,7 +128,7 @@ pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<
         let path = directory.join(PAGE);
         match std::fs::create_dir_all(directory)
             .and_then(|()| std::fs::write(&path, application_html(report)))
-            .and_then(|()| std::fs::write(directory.join("junit.xml"), application_junit(report)))
+            .and_then(|()| std::fs::write(directory.join(JUNIT), application_junit(report)))
             .and_then(|()| {
                 std::fs::write(
                     directory
@@ -254,4 +255,20 @@ pub fn verify(printer: &Printer, path: &Path) -> CommandResult {
         ))
     })?;
     Ok(outcome(printer, &ApplicationReport::new(recording), None))
+}
+
+/// Returns `report`, or `chronik-report` if a report would overwrite a file of the user there.
+pub fn default_directory() -> &'static Path {
+    let directory = Path::new("report");
+    let page = std::fs::read_to_string(directory.join(PAGE));
+    let is_ours = page.is_ok_and(|html| html.contains("chronik-dev verdict</title>"));
+    if is_ours
+        || [PAGE, JUNIT]
+            .iter()
+            .all(|file| !directory.join(file).exists())
+    {
+        directory
+    } else {
+        Path::new("chronik-report")
+    }
 }

@@ -20,6 +20,30 @@ pub struct GroupOffset {
 }
 
 impl Admin {
+    /// Returns the member ids of a group. Fails if this broker is not its coordinator.
+    pub async fn member_ids(&self, group: &str) -> Result<Vec<String>, CallError> {
+        let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
+        let described = self.only(self.call(request).await?.groups)?;
+        self.check(described.error_code, None)?;
+        Ok(described
+            .members
+            .iter()
+            .map(|member| member.member_id.to_string())
+            .collect())
+    }
+
+    /// Removes a member from its group, if it is still there. Fails if this broker is not the coordinator.
+    pub async fn remove_member(&self, group: &str, member: String) -> Result<(), CallError> {
+        let request = LeaveGroupRequest::default()
+            .with_group_id(group_id(group))
+            .with_member_id(member.into());
+        let code = self.call(request).await?.error_code;
+        if code == ResponseError::UnknownMemberId.code() {
+            return Ok(());
+        }
+        self.check(code, None)
+    }
+
     /// All committed offsets, without those of open transactions.
     pub async fn group_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, CallError> {
         let request = OffsetFetchRequest::default()
@@ -35,23 +59,6 @@ impl Admin {
             })
         });
         Ok(offsets.filter(|found| found.offset >= 0).collect())
-    }
-
-    /// Removes all members from a consumer group, without waiting for their sessions to time out.
-    pub async fn remove_members(&self, group: &str) -> Result<(), CallError> {
-        let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
-        let described = self.only(self.call(request).await?.groups)?;
-        self.check(described.error_code, None)?;
-        for member in described.members {
-            let request = LeaveGroupRequest::default()
-                .with_group_id(group_id(group))
-                .with_member_id(member.member_id);
-            let code = self.call(request).await?.error_code;
-            if code != ResponseError::UnknownMemberId.code() {
-                self.check(code, None)?;
-            }
-        }
-        Ok(())
     }
 
     /// Deletes a committed offset (KIP-496). Fails if a member subscribes to its topic.

@@ -118,7 +118,7 @@ impl Round {
             Self::Sigterm => "The service got SIGTERM while it was processing records.".into(),
             Self::AbortedInput => "The input had records of an aborted transaction.".into(),
             Self::SecondInstance => {
-                "A second instance joined the group, and took over partitions.".into()
+                "A second instance took over partitions, and gave them back.".into()
             }
             Self::FrozenInstance => {
                 "An instance was paused, and went on after its partitions had moved.".into()

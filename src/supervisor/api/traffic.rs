@@ -147,8 +147,10 @@ pub struct Activity {
     /// Connections so far. They are numbered from 1.
     pub connections: u64,
     pub open_connections: u64,
-    /// The highest number of a connection that has fetched.
-    pub newest_reader: u64,
+    /// By topic: the highest number of a connection that has fetched it.
+    pub newest_readers: BTreeMap<Arc<str>, u64>,
+    /// The commits so far that have changed an offset.
+    pub commits: u64,
     /// The APIs that have had a successful response.
     pub steps: BTreeSet<FaultApi>,
     /// How often clients have registered with each transactional id and group instance id.

@@ -10,14 +10,15 @@ use crate::supervisor::{DiskFault, Fault};
 
 /// The longest time between the record of a kill and the end of the connections that it closes.
 const CLOSE_WINDOW: Duration = Duration::from_secs(1);
+/// The default of librdkafka's `reconnect.backoff.max.ms`.
+const RECONNECT_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Returns the reasons why a recorded application run is not enough for a pass: an incomplete recording, no traffic, a
 /// failed command, or a fault that affected no traffic.
-pub fn check(
-    Recording {
+pub fn check(recording: &Recording) -> Vec<RunProblem> {
+    let Recording {
         traffic, options, ..
-    }: &Recording,
-) -> Vec<RunProblem> {
+    } = recording;
     let unread = traffic.unread_connections;
     let is_silent =
         traffic.batches.is_empty() && traffic.fetches.iter().all(|fetch| fetch.records == 0);
@@ -33,7 +34,7 @@ pub fn check(
         !traffic
             .faults
             .iter()
-            .any(|period| fault.causes(period) && has_met_traffic(period, traffic))
+            .any(|period| fault.causes(period) && has_met_traffic(period, recording))
     });
     problems
         .into_iter()
@@ -43,11 +44,18 @@ pub fn check(
 }
 
 /// Whether a fault can have affected the application. A request that a fault holds up may end after it.
-fn has_met_traffic(period: &FaultPeriod, traffic: &Traffic) -> bool {
-    let mut batches = traffic
-        .batches
-        .iter()
-        .filter(|batch| batch.ended >= period.began);
+/// Writes to the input of a rule are those of a feeder.
+fn has_met_traffic(period: &FaultPeriod, recording: &Recording) -> bool {
+    let traffic = &recording.traffic;
+    let during = period.began
+        ..period
+            .ended
+            .unwrap_or(traffic.now)
+            .saturating_add(RECONNECT_BACKOFF);
+    let mut batches = traffic.batches.iter().filter(|batch| {
+        during.contains(&batch.ended)
+            && (recording.is_output(&batch.partition) || !recording.is_input(&batch.partition))
+    });
     match period.fault {
         // These are recorded only when they hit.
         Fault::Client(_) => true,
@@ -57,7 +65,7 @@ fn has_met_traffic(period: &FaultPeriod, traffic: &Traffic) -> bool {
         Fault::Process(..) | Fault::Link(_) | Fault::Disk(..) => {
             let mut fetches = traffic.fetches.iter();
             batches.next().is_some()
-                || fetches.any(|fetch| fetch.at >= period.began && fetch.records > 0)
+                || fetches.any(|fetch| during.contains(&fetch.at) && fetch.records > 0)
         }
     }
 }
@@ -65,13 +73,31 @@ fn has_met_traffic(period: &FaultPeriod, traffic: &Traffic) -> bool {
 /// Whether a connection that has produced or fetched ended around this time. A service may survive the kill of its
 /// command, for example in a container.
 fn has_closed_connection(at: Duration, traffic: &Traffic) -> bool {
-    let producing = traffic.batches.iter().map(|batch| batch.connection);
-    let mut used = producing.chain(traffic.fetches.iter().map(|fetch| fetch.connection));
-    used.any(|connection| {
+    let producing = traffic
+        .batches
+        .iter()
+        .map(|batch| (batch.connection, batch.sent));
+    let mut uses = producing.chain(
         traffic
-            .closed
-            .get(&connection)
-            .is_some_and(|closed| closed.abs_diff(at) <= CLOSE_WINDOW)
+            .fetches
+            .iter()
+            .map(|fetch| (fetch.connection, fetch.at)),
+    );
+    let last_kill = traffic
+        .faults
+        .iter()
+        .rfind(|period| period.began < at && matches!(period.fault, Fault::Application(_)));
+    // A connection that has survived a kill is not the command's.
+    let older = uses
+        .clone()
+        .filter(|(_, used)| last_kill.is_some_and(|kill| *used < kill.began));
+    let older = older.map(|(connection, _)| connection).max();
+    uses.any(|(connection, _)| {
+        Some(connection) > older
+            && traffic
+                .closed
+                .get(&connection)
+                .is_some_and(|closed| closed.abs_diff(at) <= CLOSE_WINDOW)
     })
 }
 
@@ -88,6 +114,8 @@ pub fn check_rule(matching: &Matching<'_>) -> Option<Doubt> {
         Some(Doubt::UnreadableInput)
     } else if inputs.committed.is_empty() {
         Some(Doubt::NoInput)
+    } else if rule.exactly_once && outputs.unreadable > 0 {
+        Some(Doubt::UnreadableOutput)
     } else if inputs.lacks_records
         || (outputs.lacks_records && (rule.exactly_once || rule.in_order))
     {

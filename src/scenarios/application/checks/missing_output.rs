@@ -15,6 +15,7 @@ use super::matching::{Matching, Occurrence};
 use super::problem::{Doubt, Repair, RuleProblem};
 use super::{non_empty, stuck};
 use crate::supervisor::traffic::Partition;
+use crate::supervisor::{Fault, ServiceFault};
 
 /// Reports the input records for which the application wrote no output. Classifies them as lost, stuck behind a stalled
 /// consumer, still pending, or in an open transaction.
@@ -109,10 +110,13 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
     let Some(fetch) = matching.times.fetches(input).last() else {
         return Some(Repair::StartOffset);
     };
-    let mut faults = matching.times.traffic.faults.iter();
-    faults
-        .any(|period| period.ended.is_none_or(|ended| ended >= fetch.at))
-        .then_some(Repair::CommitLast)
+    if matching.times.rebalance_after(fetch).is_some() {
+        return Some(Repair::FlushOnRevoke);
+    }
+    Some(match matching.times.faults_after(fetch).next()?.fault {
+        Fault::Application(ServiceFault::Stop) => Repair::FlushOnStop,
+        _ => Repair::CommitLast,
+    })
 }
 
 fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration> {

@@ -32,7 +32,7 @@ pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if compared == 0 {
         return Some(RuleProblem::Undecided(Doubt::NoRepeatedKey));
     }
-    let [overtaken, _] = wrong.first()?;
+    let [overtaken, later] = wrong.first()?;
     let mut failed = matching
         .times
         .traffic
@@ -41,8 +41,13 @@ pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
         .filter(|batch| batch.acked().is_none());
     let has_plain_retry =
         failed.any(|batch| !batch.idempotent && Some(&batch.partition) == overtaken.partition);
+    let repair = if overtaken.partition == later.partition {
+        has_plain_retry.then_some(Repair::Idempotence)
+    } else {
+        Some(Repair::SameKey)
+    };
     Some(RuleProblem::OutOfOrder {
         outputs: wrong,
-        repair: has_plain_retry.then_some(Repair::Idempotence),
+        repair,
     })
 }

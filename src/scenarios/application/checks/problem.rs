@@ -44,9 +44,12 @@ pub enum Repair {
     CorrectTheRule,
     StartOffset,
     CommitLast,
+    FlushOnRevoke,
+    FlushOnStop,
     OffsetsInTransaction,
     Transactions,
     Idempotence,
+    SameKey,
 }
 
 /// Why a rule proves nothing.

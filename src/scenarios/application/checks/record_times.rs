@@ -1,9 +1,12 @@
 //! Finds when a record was fetched, committed and acked.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use super::matching::Occurrence;
-use crate::supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch, Traffic};
+use crate::supervisor::traffic::{
+    CommittedOffset, FaultPeriod, FetchedRange, IncidentKind, Partition, SentBatch, Traffic,
+};
 
 pub struct RecordTimes<'a> {
     pub traffic: &'a Traffic,
@@ -63,5 +66,28 @@ impl<'a> RecordTimes<'a> {
         let (partition, offset) = (record.partition?, record.offset);
         let ((of, base), batch) = self.acks.range(..=(partition, offset)).next_back()?;
         (*of == partition && offset < base + i64::from(batch.records)).then_some(batch)
+    }
+
+    /// When the client of a fetch next joined its group. `None` if it did not, or a fault came first.
+    pub fn rebalance_after(&self, fetch: &FetchedRange) -> Option<Duration> {
+        let mut later = self
+            .traffic
+            .incidents
+            .iter()
+            .filter(|incident| incident.at > fetch.at);
+        let join = later.find(|incident| {
+            incident.client == fetch.client && incident.kind == IncidentKind::Rebalance
+        })?;
+        self.faults_after(fetch)
+            .all(|period| period.began > join.at)
+            .then_some(join.at)
+    }
+
+    /// The faults that had not ended at the time of a fetch.
+    pub fn faults_after(&self, fetch: &FetchedRange) -> impl Iterator<Item = &'a FaultPeriod> {
+        self.traffic
+            .faults
+            .iter()
+            .filter(|period| period.ended.is_none_or(|ended| ended >= fetch.at))
     }
 }

@@ -1,5 +1,6 @@
 //! The fault of each round. The relay holds a request or a response until the kill, so no round races for a gap.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -24,11 +25,11 @@ pub const MOMENT: Duration = Duration::from_millis(400);
 /// The default of Apache Kafka's `broker.session.timeout.ms`.
 const KAFKA_OUTAGE: Duration = Duration::from_secs(9);
 
+/// A relay cannot see the buffers of a service, which may just have been flushed. Faults that need them are repeated.
+const ATTEMPTS: usize = 3;
+
 fn missed(step: FaultApi) -> RoundStatus {
-    RoundStatus::Missed(format!(
-        "the service sent no {step} request within {} s",
-        STEP_TIMEOUT.as_secs()
-    ))
+    RoundStatus::Missed(format!("the service sent no {step} request in time"))
 }
 
 impl CrashTest<'_> {
@@ -45,6 +46,9 @@ impl CrashTest<'_> {
                 "a command feeds the service"
             }
             Round::NoOffsets if !self.has_committed() => "the service commits no offsets",
+            Round::SecondInstance | Round::FrozenInstance if self.has_fixed_id() => {
+                "two instances would have the same transactional.id or group.instance.id"
+            }
             _ => return None,
         };
         Some(why.to_owned())
@@ -63,18 +67,21 @@ impl CrashTest<'_> {
             Round::KillBefore(step) => self.kill_at(step, ClientEffect::HoldRequests(step)).await,
             Round::KillAfter(step) => self.kill_at(step, ClientEffect::HoldResponses(step)).await,
             Round::LostResponse(step) => {
-                self.aim(step, ClientEffect::LoseResponse(once(step))).await
+                self.aim(step, ClientEffect::LoseResponse(self.once(step)))
+                    .await
             }
-            Round::Retry(FaultApi::Produce) => self.overtake_retry().await,
-            Round::Retry(step) => self.aim(step, retriable_error(step)).await,
+            Round::Retry(FaultApi::Produce) => {
+                if self.plan.options.rules.iter().any(|rule| rule.in_order) {
+                    for _ in 1..ATTEMPTS {
+                        self.overtake_retry().await?;
+                    }
+                }
+                self.overtake_retry().await
+            }
+            Round::Retry(step) => self.aim(step, self.retriable_error(step)).await,
             Round::Sigterm => self.sigterm().await,
             Round::AbortedInput => self.abort_input().await,
-            Round::SecondInstance | Round::FrozenInstance if self.has_fixed_id().await? => {
-                Ok(RoundStatus::NotApplicable(
-                    "two instances would have the same transactional.id or group.instance.id"
-                        .into(),
-                ))
-            }
+
             Round::SecondInstance => self.add_instance().await,
             Round::FrozenInstance => self.freeze().await,
             Round::LeaderOutage => self.kill_leader().await,
@@ -82,41 +89,77 @@ impl CrashTest<'_> {
         }
     }
 
-    /// Prepares the next round: learns the step of the commit, or goes back to one instance.
-    pub(super) async fn clean_up(&mut self, round: Round, began: Instant) -> Result<()> {
-        if round == Round::NoFault && self.activity.newest_reader > 0 {
+    /// Estimates the time between two commits, if the service commits.
+    pub(super) async fn measure_commit_interval(&mut self) -> Result<()> {
+        let within = if self.activity.steps.contains(&FaultApi::JoinGroup) {
+            STEP_TIMEOUT
+        } else {
             // A consumer without a group may keep its offsets elsewhere.
-            let within = if self.activity.steps.contains(&FaultApi::JoinGroup) {
-                STEP_TIMEOUT
-            } else {
-                AUTO_COMMIT + MOMENT
-            };
-            if self.wait(Load::Idle, within, Self::has_committed).await? {
-                self.commit_delay = began.elapsed();
-            }
+            AUTO_COMMIT + MOMENT
+        };
+        let waiting = Instant::now();
+        if !self.wait(Load::Idle, within, Self::has_committed).await? {
+            return Ok(());
         }
-        if self.service.instances.len() > 1 {
-            self.restart().await?;
+        // A timer of the service cannot have started before the service.
+        self.commit_interval = self.started.elapsed();
+        if waiting.elapsed() < MOMENT {
+            // Some services commit their first records at once, and later ones rarely.
+            self.pass_time(Load::Idle, MOMENT).await?;
+            let commits = self.activity.commits;
+            self.wait(Load::Steady, self.step_timeout(), |test| {
+                test.activity.commits > commits
+            })
+            .await?;
+            self.commit_interval = waiting.elapsed();
         }
         Ok(())
     }
 
-    fn has_committed(&self) -> bool {
+    /// The output topic of the rules to which the service has sent the most batches.
+    fn main_output(&self) -> Option<&str> {
+        let mut batches = BTreeMap::<&str, u64>::new();
+        for batch in &self.recording.traffic.batches {
+            if self.recording.is_output(&batch.partition) {
+                *batches.entry(&batch.partition.topic).or_default() += 1;
+            }
+        }
+        batches.keys().copied().max_by_key(|topic| batches[topic])
+    }
+
+    fn once(&self, api: FaultApi) -> RequestFilter {
+        RequestFilter {
+            api,
+            topic: self
+                .main_output()
+                .filter(|_| api == FaultApi::Produce)
+                .map(String::from),
+            count: Some(1),
+        }
+    }
+
+    /// An error that Apache Kafka returns for this step during a failover, without executing the request.
+    fn retriable_error(&self, step: FaultApi) -> ClientEffect {
+        let error = match step {
+            FaultApi::Produce => ResponseError::NotEnoughReplicas,
+            FaultApi::Fetch => ResponseError::NotLeaderOrFollower,
+            _ => ResponseError::CoordinatorLoadInProgress,
+        };
+        ClientEffect::Fail(self.once(step), error.code())
+    }
+
+    pub(super) fn has_committed(&self) -> bool {
         [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
             .iter()
             .any(|step| self.activity.steps.contains(step))
     }
 
     pub(super) async fn restart(&mut self) -> Result<RoundStatus> {
-        let is_gone = self.kill().await?;
+        self.kill().await?;
         self.handle.heal(HealScope::Network).await?;
         self.spawn().await?;
         self.wait_until_started().await?;
-        Ok(if is_gone {
-            RoundStatus::Passed
-        } else {
-            RoundStatus::Undecided("the service stayed connected after its command was killed, as it does in a container".into())
-        })
+        Ok(RoundStatus::Passed)
     }
 
     async fn arm(&self, effect: ClientEffect) -> Result<FaultId> {
@@ -143,14 +186,11 @@ impl CrashTest<'_> {
         }
         self.feed.push_to_each_partition()?;
         let is_hit = self
-            .wait(Load::Steady, STEP_TIMEOUT, |test| {
+            .wait(Load::Steady, self.step_timeout(), |test| {
                 test.activity.last_hit == Some(id)
             })
             .await?;
-        if step == FaultApi::JoinGroup && self.activity.used_faults.contains(&id) {
-            // A client that has lost the response may join as a new member, and wait for its old one.
-            self.remove_members().await?;
-        }
+
         Ok(if is_hit {
             RoundStatus::Passed
         } else {
@@ -166,7 +206,7 @@ impl CrashTest<'_> {
         }
         if holds_outputs {
             // A service that does not wait for its outputs commits meanwhile.
-            self.pass_time(Load::Idle, self.commit_delay.max(AUTO_COMMIT) + MOMENT)
+            self.pass_time(Load::Idle, self.commit_interval.max(AUTO_COMMIT) + MOMENT)
                 .await?;
         }
         self.restart().await
@@ -186,7 +226,7 @@ impl CrashTest<'_> {
 
     async fn feed_each_partition(&mut self) -> Result<()> {
         self.feed.push_to_each_partition()?;
-        self.wait(Load::Idle, STEP_TIMEOUT, |test| test.feed.is_idle())
+        self.wait(Load::Idle, self.step_timeout(), |test| test.feed.is_idle())
             .await
             .map(drop)
     }
@@ -196,15 +236,15 @@ impl CrashTest<'_> {
         let step = FaultApi::Produce;
         let hold = self.arm(ClientEffect::HoldRequests(step)).await?;
         self.feed.push_to_each_partition()?;
-        self.wait(Load::Steady, STEP_TIMEOUT, |test| {
+        self.wait(Load::Steady, self.step_timeout(), |test| {
             test.activity.last_hit == Some(hold)
         })
         .await?;
         self.pass_time(Load::Steady, MOMENT).await?;
-        let error = self.arm(retriable_error(step)).await?;
+        let error = self.arm(self.retriable_error(step)).await?;
         self.handle.heal(HealScope::One(hold)).await?;
         let is_hit = self
-            .wait(Load::Idle, STEP_TIMEOUT, |test| {
+            .wait(Load::Idle, self.step_timeout(), |test| {
                 test.activity.used_faults.contains(&error)
             })
             .await?;
@@ -220,15 +260,18 @@ impl CrashTest<'_> {
         self.pass_time(Load::Steady, MOMENT).await?;
         let before = self.activity.fetched;
         self.feed.push_to_each_partition()?;
-        self.wait(Load::Steady, STEP_TIMEOUT, |test| {
+        self.wait(Load::Steady, self.step_timeout(), |test| {
             test.activity.fetched > before
         })
         .await
     }
 
-    /// Stops the service twice: with inputs that it has just fetched, and with outputs that have no ack yet.
+    /// Stops the service with inputs that it has just fetched, and then with outputs that have no ack yet.
     async fn sigterm(&mut self) -> Result<RoundStatus> {
-        for step in [FaultApi::Fetch, FaultApi::Produce] {
+        for step in [FaultApi::Fetch; ATTEMPTS]
+            .into_iter()
+            .chain([FaultApi::Produce])
+        {
             if !self.activity.steps.contains(&step) {
                 continue;
             }
@@ -243,7 +286,7 @@ impl CrashTest<'_> {
             let has_exited = |test: &Self| test.service.exits > exits;
             self.note(ServiceFault::Stop).await?;
             self.service.signal(Signal::SIGTERM).await?;
-            self.wait(Load::Idle, 5 * MOMENT, has_exited).await?;
+            self.wait(Load::Idle, 3 * MOMENT, has_exited).await?;
             self.handle.heal(HealScope::Network).await?;
             if !self.wait(Load::Idle, GRACE_PERIOD, has_exited).await? {
                 self.restart().await?;
@@ -257,13 +300,14 @@ impl CrashTest<'_> {
     /// group coordinators if it can, because librdkafka sometimes stalls after their failover, whatever the service does.
     async fn kill_leader(&mut self) -> Result<RoundStatus> {
         let (recording, view) = (&self.recording, self.reader.view().await?);
+        let output = self.main_output();
         let written = recording
             .traffic
             .batches
             .iter()
             .rev()
             .map(|batch| &batch.partition)
-            .filter(|partition| recording.is_output(partition));
+            .filter(|partition| Some(&*partition.topic) == output);
         let inputs = self
             .topics
             .logs
@@ -308,14 +352,14 @@ impl CrashTest<'_> {
     }
 
     async fn start_without_offsets(&mut self) -> Result<RoundStatus> {
-        self.note(ServiceFault::Stop).await?;
-        self.service.terminate().await?;
-        self.remove_members().await?;
+        self.stop().await?;
         self.expire_inputs().await?;
         self.arm(ClientEffect::HoldRequests(FaultApi::OffsetCommit))
             .await?;
         self.spawn().await?;
-        self.wait_until_started().await?;
+        if !self.wait_until_started().await? {
+            return Ok(missed(FaultApi::Fetch));
+        }
         self.kill().await?;
         self.feed_each_partition().await?;
         self.handle.heal(HealScope::Network).await?;
@@ -365,22 +409,4 @@ impl CrashTest<'_> {
         .await?;
         Ok(())
     }
-}
-
-fn once(api: FaultApi) -> RequestFilter {
-    RequestFilter {
-        api,
-        topic: None,
-        count: Some(1),
-    }
-}
-
-/// An error that Apache Kafka returns for this step during a failover, without executing the request.
-fn retriable_error(step: FaultApi) -> ClientEffect {
-    let error = match step {
-        FaultApi::Produce => ResponseError::NotEnoughReplicas,
-        FaultApi::Fetch => ResponseError::NotLeaderOrFollower,
-        _ => ResponseError::CoordinatorLoadInProgress,
-    };
-    ClientEffect::Fail(once(step), error.code())
 }

@@ -167,6 +167,7 @@ impl<'a> Feed<'a> {
     }
 
     /// Writes a record to each topic in a transaction, and aborts it.
+    /// `reader` finds the brokers. Fails if they do not complete the transaction in time.
     pub async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
         self.last += 1;
         for topic in &self.topics {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::faults::MOMENT;
-use super::{CrashTest, Load, Result, STEP_TIMEOUT};
+use super::service::GRACE_PERIOD;
+use super::{CrashTest, Load, Result, Round};
 use crate::scenarios::application::round::RoundStatus;
 use crate::supervisor::{ClientEffect, FaultApi, HealScope, ServiceFault};
 
@@ -24,22 +25,42 @@ impl CrashTest<'_> {
                 "the input has only one partition".into(),
             ));
         }
+        self.claim_members().await?;
         let status = self.start_second().await?;
         self.pass_time(Load::Steady, MOMENT).await?;
+        self.stop_second().await?;
         Ok(status)
+    }
+
+    /// Lets the first instance get its partitions back while it has records in hand.
+    async fn stop_second(&mut self) -> Result<()> {
+        let Some(second) = self.service.instances.get(1) else {
+            return Ok(());
+        };
+        self.note(ServiceFault::Stop).await?;
+        second.command.signal_all(Signal::SIGTERM).await?;
+        self.wait(Load::Steady, GRACE_PERIOD, |test| {
+            test.service.instances.len() == 1
+        })
+        .await?;
+        self.pass_time(Load::Steady, HEARTBEAT).await
     }
 
     pub(super) async fn freeze(&mut self) -> Result<RoundStatus> {
         // An instance that waits for an ack has inputs that it has not committed yet.
         let step = FaultApi::Produce;
-        if self.activity.steps.contains(&step) {
-            self.aim(step, ClientEffect::HoldResponses(step)).await?;
+        let is_busy = if self.activity.steps.contains(&step) {
+            self.aim(step, ClientEffect::HoldResponses(step)).await? == RoundStatus::Passed
         } else {
-            self.feed_until_fetched().await?;
+            self.feed_until_fetched().await?
+        };
+        if !is_busy {
+            return Ok(RoundStatus::Missed("the service was idle".into()));
         }
         self.service.signal(Signal::SIGSTOP).await?;
         self.handle.heal(HealScope::Network).await?;
         self.note(ServiceFault::Pause).await?;
+        self.service.instances[0].members.clear();
         self.remove_members().await?;
         let status = self.start_second().await?;
         self.pass_time(Load::Steady, MOMENT).await?;
@@ -49,14 +70,29 @@ impl CrashTest<'_> {
         Ok(status)
     }
 
+    /// Whether the service has used a transactional id or a group instance id again after a restart. Two instances
+    /// would then fence each other.
+    pub(super) fn has_fixed_id(&self) -> bool {
+        let mut before = self.service.before_start.fencing_ids.iter();
+        before.any(|(id, uses)| self.activity.fencing_ids.get(id) > Some(uses))
+    }
+
+    /// Whether only a restart can show if the round applies.
+    pub(super) fn needs_restart(&self, round: Round) -> bool {
+        matches!(round, Round::SecondInstance | Round::FrozenInstance)
+            && self.service.before_start.fencing_ids.is_empty()
+            && !self.activity.fencing_ids.is_empty()
+    }
+
     async fn start_second(&mut self) -> Result<RoundStatus> {
         self.note(ServiceFault::SecondInstance).await?;
         self.spawn().await?;
-        self.wait(Load::Steady, STEP_TIMEOUT, |test| {
+        self.wait(Load::Steady, self.step_timeout(), |test| {
             test.has_started() || test.service.has_newest_exited
         })
         .await?;
         Ok(if self.has_started() {
+            self.claim_members().await?;
             RoundStatus::Passed
         } else if self.service.has_newest_exited {
             RoundStatus::NotApplicable(
@@ -65,20 +101,5 @@ impl CrashTest<'_> {
         } else {
             RoundStatus::Missed("no partition moved to the second instance".into())
         })
-    }
-
-    /// Whether the service has used a transactional id or a group instance id again after a restart. Two instances
-    /// would then fence each other.
-    pub(super) async fn has_fixed_id(&mut self) -> Result<bool> {
-        if self.activity.fencing_ids.is_empty() {
-            return Ok(false);
-        }
-        let before = self.activity.fencing_ids.clone();
-        self.restart().await?;
-        self.feed.push_to_each_partition()?;
-        self.catch_up().await?;
-        Ok(before
-            .iter()
-            .any(|(id, uses)| self.activity.fencing_ids.get(id) > Some(uses)))
     }
 }

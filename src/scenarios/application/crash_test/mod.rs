@@ -30,7 +30,7 @@ use crate::model::ClusterSpec;
 use crate::scenarios::ScenarioError;
 use crate::scenarios::checker::Conclusion;
 use crate::supervisor::traffic::Activity;
-use crate::supervisor::{ClusterHandle, HealScope, register_profiles};
+use crate::supervisor::{ClusterHandle, FaultApi, HealScope, register_profiles};
 
 pub use feed::FeedPlan;
 
@@ -66,7 +66,7 @@ pub enum CrashTestError {
     Exited(std::process::ExitStatus),
     #[error("the service did not connect within {} s", STEP_TIMEOUT.as_secs())]
     NotConnected,
-    #[error("the service connected, but fetched no topic within {} s", STEP_TIMEOUT.as_secs())]
+    #[error("the service connected, but fetched no input within {} s", STEP_TIMEOUT.as_secs())]
     NotFetching,
     #[error("{0} lists ids before the first record was fed, and they could hide a loss")]
     OldOutputs(Side),
@@ -92,8 +92,9 @@ pub struct CrashTest<'a> {
     ticks: Interval,
     /// What the relays had seen at the last tick.
     activity: Activity,
-    /// How long the service took for its first commit.
-    commit_delay: Duration,
+    started: Instant,
+    /// Zero until the service has committed.
+    commit_interval: Duration,
     rounds: Vec<RoundResult>,
     /// The last check.
     recording: Recording,
@@ -123,7 +124,8 @@ impl<'a> CrashTest<'a> {
             topics: Topics::default(),
             ticks,
             activity: Activity::default(),
-            commit_delay: Duration::ZERO,
+            started: Instant::now(),
+            commit_interval: Duration::ZERO,
             rounds: Vec::new(),
             recording: Recording::default(),
         };
@@ -160,28 +162,27 @@ impl<'a> CrashTest<'a> {
         let is_wanted = |round: &Round| {
             *round == Round::NoFault || self.plan.only.is_empty() || self.plan.only.contains(round)
         };
-        Round::all().filter(is_wanted).nth(self.rounds.len())
+        let left = Round::all()
+            .filter(is_wanted)
+            .filter(|round| self.rounds.iter().all(|done| done.round != *round));
+        // A step may show up late, so rounds are skipped last.
+        left.min_by_key(|round| self.obstacle(*round).is_some())
     }
 
     /// Runs one round of the crash test: injects a fault, ends it, and waits until the application under test has
     /// processed its pending input. Skips a round that is not applicable.
     pub async fn play(&mut self, round: Round) -> Result<RoundResult> {
         let began = Instant::now();
-        let status = if let Some(why) = self.obstacle(round) {
-            RoundStatus::NotApplicable(why)
-        } else {
-            let injected = self.inject(round).await?;
-            self.handle.heal(HealScope::All).await?;
-            // A service repeats its work before it reaches newer records, so their outputs follow all duplicates.
-            self.feed.push_to_each_partition()?;
-            match self.catch_up().await? {
-                RoundStatus::Passed => injected,
-                other => other,
+        let status = match self.run_round(round).await? {
+            _ if self.service.has_survived => RoundStatus::Undecided(
+                "the service stayed connected after its command was killed, as in a container"
+                    .into(),
+            ),
+            RoundStatus::NotApplicable(why) if self.plan.only.contains(&round) => {
+                RoundStatus::Missed(why)
             }
+            other => other,
         };
-        if !status.ends_the_test() {
-            self.clean_up(round, began).await?;
-        }
         let result = RoundResult {
             round,
             status,
@@ -189,6 +190,48 @@ impl<'a> CrashTest<'a> {
         };
         self.rounds.push(result.clone());
         Ok(result)
+    }
+
+    async fn run_round(&mut self, round: Round) -> Result<RoundStatus> {
+        if self.needs_restart(round) {
+            let status = self.redeploy().await?;
+            if status.ends_the_test() {
+                return Ok(status);
+            }
+        }
+        if let Some(why) = self.obstacle(round) {
+            return Ok(RoundStatus::NotApplicable(why));
+        }
+        let injected = self.inject(round).await?;
+        self.handle.heal(HealScope::All).await?;
+        let mut status = self.catch_up().await?;
+        if status == RoundStatus::Passed && round == Round::NoFault {
+            self.measure_commit_interval().await?;
+        } else if status == RoundStatus::Passed && self.service.instances.len() > 1 {
+            status = self.redeploy().await?;
+        }
+        Ok(if status == RoundStatus::Passed {
+            injected
+        } else {
+            status
+        })
+    }
+
+    /// Replaces all instances by a new one, without a kill.
+    async fn redeploy(&mut self) -> Result<RoundStatus> {
+        self.stop().await?;
+        self.spawn().await?;
+        self.catch_up().await
+    }
+
+    /// The longest wait for a step of the service. An open transaction of an earlier instance may hold it up.
+    fn step_timeout(&self) -> Duration {
+        let least = if self.activity.steps.contains(&FaultApi::EndTxn) {
+            PENDING_TIMEOUT
+        } else {
+            STEP_TIMEOUT
+        };
+        least.max(2 * self.commit_interval)
     }
 
     /// Stops the application under test and returns the crash test's report. The report uses the data recorded before
@@ -247,10 +290,24 @@ impl<'a> CrashTest<'a> {
             return Some(RoundStatus::Passed);
         }
         let worst = report.findings.first()?;
-        let patience = match worst.kind {
+        let mut rules = self.plan.options.rules.iter();
+        let least = match worst.kind {
             FindingKind::Pending | FindingKind::NoTraffic => PENDING_TIMEOUT,
+            // Its commit interval is not known yet.
+            FindingKind::StuckGroup if !self.has_committed() => PENDING_TIMEOUT,
+            // No commit shows that the service has passed the input of a command.
+            FindingKind::MissingOutput
+                if rules.any(|rule| matches!(rule.input, Side::Command(_))) =>
+            {
+                STEP_TIMEOUT
+            }
+            _ => Duration::ZERO,
+        };
+        let patience = match worst.kind {
             FindingKind::RepeatedOutput | FindingKind::OutOfOrder => Duration::ZERO,
-            _ => self.plan.options.settle.max(2 * self.commit_delay),
+            _ => least
+                .max(self.plan.options.settle)
+                .max(3 * self.commit_interval),
         };
         let status = if worst.severity == Severity::Error {
             RoundStatus::Failed
@@ -262,6 +319,8 @@ impl<'a> CrashTest<'a> {
 
     /// Checks the rules until they hold, or until no new output has come for long enough to decide.
     async fn catch_up(&mut self) -> Result<RoundStatus> {
+        // A service repeats its work before it reaches newer records, so their outputs follow all duplicates.
+        self.feed.push_to_each_partition()?;
         if !self
             .wait(Load::Idle, PENDING_TIMEOUT, |test| test.feed.is_idle())
             .await?

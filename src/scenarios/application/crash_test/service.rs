@@ -1,15 +1,16 @@
 //! Starts, signals and restarts the processes of the service.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use tokio::time::timeout;
 
-use super::{CrashTest, CrashTestError, Load, Result, STEP_TIMEOUT};
+use super::{CrashTest, CrashTestError, Load, Result};
 use crate::client::admin::CoordinatorOf;
-use crate::scenarios::application::rule::Side;
 use crate::scenarios::error::until;
+use crate::supervisor::traffic::Activity;
 use crate::supervisor::{Fault, ProcessGroup, ServiceFault, StdoutTarget, UserCommand};
 
 /// The time from SIGTERM to SIGKILL, as in Kubernetes.
@@ -18,12 +19,20 @@ pub const GRACE_PERIOD: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub struct Service {
     /// The oldest first. Empty while the service is to stay down.
-    pub instances: Vec<UserCommand>,
+    pub instances: Vec<Instance>,
     /// How often an instance has exited without being killed.
     pub exits: u32,
     pub has_newest_exited: bool,
-    /// The number of connections before the newest instance started.
-    pub older_connections: u64,
+    /// Whether a connection has stayed open after a kill.
+    pub has_survived: bool,
+    /// What the relays had seen when the newest instance started.
+    pub before_start: Activity,
+}
+
+pub struct Instance {
+    pub command: UserCommand,
+    /// Its member ids, as far as they are known. They stay in their groups when another instance exits.
+    pub members: BTreeSet<String>,
 }
 
 impl Service {
@@ -31,7 +40,7 @@ impl Service {
     /// run.
     pub async fn signal(&self, signal: Signal) -> io::Result<()> {
         for instance in &self.instances {
-            instance.signal_all(signal).await?;
+            instance.command.signal_all(signal).await?;
         }
         Ok(())
     }
@@ -40,7 +49,7 @@ impl Service {
     pub async fn terminate(&mut self) -> io::Result<()> {
         self.signal(Signal::SIGTERM).await?;
         for instance in &mut self.instances {
-            drop(timeout(GRACE_PERIOD, instance.wait()).await);
+            drop(timeout(GRACE_PERIOD, instance.command.wait()).await);
         }
         self.kill().await
     }
@@ -48,7 +57,7 @@ impl Service {
     async fn kill(&mut self) -> io::Result<()> {
         self.signal(Signal::SIGKILL).await?;
         for mut instance in self.instances.drain(..) {
-            instance.wait().await?;
+            instance.command.wait().await?;
         }
         Ok(())
     }
@@ -68,46 +77,56 @@ impl CrashTest<'_> {
     }
 
     pub(super) async fn spawn(&mut self) -> Result<()> {
-        self.service.older_connections = self.handle.activity().await?.connections;
+        self.service.before_start = self.handle.activity().await?;
         let log = tokio::fs::File::options()
             .create(true)
             .append(true)
             .open(&self.plan.log)
             .await?;
-        let instance = UserCommand::spawn(
+        let command = UserCommand::spawn(
             &self.plan.command,
             &self.plan.variables,
             StdoutTarget::File(log.into_std().await),
             ProcessGroup::New,
         )
         .await?;
-        self.service.instances.push(instance);
+        self.service.instances.push(Instance {
+            command,
+            members: BTreeSet::new(),
+        });
         self.service.has_newest_exited = false;
         Ok(())
     }
 
-    /// Whether the newest instance has fetched. A service whose input is no topic only has to connect.
+    /// Whether the newest instance has fetched an input. A service that reads no topic only has to connect.
     pub(super) fn has_started(&self) -> bool {
-        let consumes = self
-            .plan
-            .options
-            .rules
-            .iter()
-            .any(|rule| matches!(rule.input, Side::Topic(_)));
-        let newest = if consumes {
-            self.activity.newest_reader
+        let (plan, readers) = (self.plan, &self.activity.newest_readers);
+        let rules = plan.options.rules.iter();
+        let mut inputs: Vec<_> = rules
+            .filter_map(|rule| rule.input.topic(|name| plan.topics.contains_key(name)))
+            .collect();
+        inputs.extend(plan.feed.topics.keys().map(String::as_str));
+        let newest = if inputs.is_empty() {
+            readers.values().max().or(Some(&self.activity.connections))
         } else {
-            self.activity.connections
+            inputs.iter().filter_map(|topic| readers.get(*topic)).max()
         };
-        newest > self.service.older_connections
+        newest > Some(&self.service.before_start.connections)
     }
 
     pub(super) async fn wait_until_started(&mut self) -> Result<bool> {
-        self.wait(Load::Idle, STEP_TIMEOUT, Self::has_started).await
+        self.wait(Load::Idle, self.step_timeout(), Self::has_started)
+            .await
     }
 
-    /// Kills all instances, and returns whether that has closed all connections.
-    pub(super) async fn kill(&mut self) -> Result<bool> {
+    /// Stops all instances with SIGTERM.
+    pub(super) async fn stop(&mut self) -> Result<()> {
+        self.note(ServiceFault::Stop).await?;
+        self.service.terminate().await?;
+        self.remove_members().await
+    }
+
+    pub(super) async fn kill(&mut self) -> Result<()> {
         self.service.kill().await?;
         self.note(ServiceFault::Kill).await?;
         let is_gone = self
@@ -115,14 +134,14 @@ impl CrashTest<'_> {
                 test.activity.open_connections == 0
             })
             .await?;
-        self.remove_members().await?;
-        Ok(is_gone)
+        self.service.has_survived |= !is_gone;
+        self.remove_members().await
     }
 
     /// Does what the user's process supervisor would do. An exit before the first fetch is an error.
     pub(super) async fn restart_if_exited(&mut self) -> Result<()> {
         for index in (0..self.service.instances.len()).rev() {
-            let Some(exit) = self.service.instances[index].try_wait().await? else {
+            let Some(exit) = self.service.instances[index].command.try_wait().await? else {
                 continue;
             };
             if !self.feed.has_begun() {
@@ -140,25 +159,46 @@ impl CrashTest<'_> {
         Ok(())
     }
 
-    /// Saves the wait for the session timeouts. Open transactions stay, because a service may commit them after its
-    /// restart.
+    /// Removes the group members that no running instance has, to save their session timeouts. Open transactions stay,
+    /// because a service may commit them after its restart.
     pub(super) async fn remove_members(&self) -> Result<()> {
-        for group in self.handle.traffic().await?.groups() {
-            until(
-                "the members of a group are removed",
-                self.reader.limit,
-                async || {
-                    Ok(self
-                        .reader
-                        .coordinator(CoordinatorOf::Group, group)
-                        .await?
-                        .remove_members(group)
-                        .await?)
-                },
-            )
+        for (member, group) in self.unclaimed_members().await? {
+            until("a member is removed", self.reader.limit, async || {
+                let coordinator = self
+                    .reader
+                    .coordinator(CoordinatorOf::Group, &group)
+                    .await?;
+                Ok(coordinator.remove_member(&group, member.clone()).await?)
+            })
             .await?;
         }
         Ok(())
+    }
+
+    /// Assigns the new members to the newest instance.
+    pub(super) async fn claim_members(&mut self) -> Result<()> {
+        let members = self.unclaimed_members().await?.into_keys();
+        if let Some(newest) = self.service.instances.last_mut() {
+            newest.members.extend(members);
+        }
+        Ok(())
+    }
+
+    /// The group of each member id that is not assigned to an instance.
+    async fn unclaimed_members(&self) -> Result<BTreeMap<String, String>> {
+        let mut all = BTreeMap::new();
+        for group in self.handle.traffic().await?.groups() {
+            let members = until("a group is described", self.reader.limit, async || {
+                let coordinator = self.reader.coordinator(CoordinatorOf::Group, group).await?;
+                Ok(coordinator.member_ids(group).await?)
+            })
+            .await?;
+            all.extend(members.into_iter().map(|member| (member, group.to_owned())));
+        }
+        for instance in &self.service.instances {
+            all.retain(|member, _| !instance.members.contains(member));
+        }
+        Ok(all)
     }
 
     pub(super) async fn note(&self, fault: ServiceFault) -> Result<()> {

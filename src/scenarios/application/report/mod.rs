@@ -175,10 +175,11 @@ impl ApplicationReport {
         }
         for rule in &options.rules {
             let matching = Matching::new(rule, traffic, topics);
-            let own: Vec<_> = check_rule(&matching)
+            let mut own: Vec<_> = check_rule(&matching)
                 .into_iter()
                 .map(|problem| rule_findings::describe(&matching, problem))
                 .collect();
+            own.dedup_by(|later, first| later.message == first.message);
             rules.push(RuleSummary::new(&matching, &own));
             findings.extend(own);
         }
@@ -349,21 +350,13 @@ fn all_rounds(test: &CrashTestResult) -> Section<'static> {
         by_reason
             .entry((result.status.name(), result.status.reason()))
             .or_default()
-            .push(result.round);
+            .push(result.round.to_string());
     }
-    let facts = by_reason.into_iter().map(|((name, reason), rounds)| {
-        let rounds = match rounds[..] {
-            [only] => only.to_string(),
-            _ => several(rounds.len() as u64, "round"),
-        };
-        (
-            name,
-            if reason.is_empty() {
-                rounds
-            } else {
-                format!("{rounds}: {reason}")
-            },
-        )
-    });
+    let facts = by_reason
+        .into_iter()
+        .map(|((name, reason), rounds)| match reason {
+            "" => (name, several(rounds.len() as u64, "round")),
+            _ => (name, format!("{}: {reason}", rounds.join(", "))),
+        });
     Section::of_facts("rounds", facts.collect())
 }

@@ -123,12 +123,12 @@ fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
         )
     }));
     events.extend(commit.map(|commit| (commit.at, String::from("committed"))));
+    let rebalance = fetch.and_then(|fetch| times.rebalance_after(fetch));
+    events.extend(rebalance.map(|at| (at, String::from("rebalance"))));
     let mut faults = times.traffic.faults.iter();
     let related: Vec<_> = match (fetch, commit) {
-        (Some(fetch), _) => faults
-            .filter(|period| period.ended.is_none_or(|ended| ended >= fetch.at))
-            .take(2)
-            .collect(),
+        (Some(_), _) if rebalance.is_some() => Vec::new(),
+        (Some(fetch), _) => times.faults_after(fetch).take(2).collect(),
         (None, Some(commit)) => faults
             .rfind(|period| period.began <= commit.at)
             .into_iter()
@@ -163,6 +163,13 @@ fn advice(repair: Repair) -> &'static str {
         }
         Repair::OffsetsInTransaction => {
             "commit the offsets within the transaction: see sendOffsetsToTransaction"
+        }
+        Repair::FlushOnRevoke => {
+            "when partitions are revoked, write their outputs before the commit"
+        }
+        Repair::FlushOnStop => "on SIGTERM, write all outputs before the last commit",
+        Repair::SameKey => {
+            "different partitions have no order: give the outputs the key of their input"
         }
         Repair::Transactions => "exactly once needs transactions; '->' checks at least once",
         Repair::Idempotence => "a later request can overtake a retry: set enable.idempotence=true",

@@ -147,7 +147,7 @@ fn the_output_check_can_also_find_records_in_a_dead_letter_topic_or_a_commands_s
             .stored("dead", "b")
             .committed(2)
             .with(|run| {
-                run.topics.listings = [(Side::Command("ls | sort".into()), listing())].into()
+                run.topics.listings = [(Side::Command("ls | sort".into()), listing())].into();
             })
     };
     with("in => out").finds(&[MissingOutput]);
@@ -174,6 +174,11 @@ fn killing_the_application_counts_as_a_fault_only_if_a_kafka_connection_closes()
             .with(|run| run.options.faults.push(ApplicationFault::AppKill))
     };
     killed().finds(&[NoFault]);
+    killed()
+        .after(5)
+        .fault(APP_KILL)
+        .with(|run| run.traffic.closed = [(0, run.traffic.now)].into())
+        .finds(&[NoFault]);
     killed()
         .with(|run| run.traffic.closed = [(0, run.traffic.now)].into())
         .finds(&[]);

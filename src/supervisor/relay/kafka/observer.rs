@@ -277,7 +277,7 @@ impl ObservedRequest<'_> {
             }
             (Some(RequestKind::Heartbeat(_)), _) if error.is_none() => {
                 self.observer.with_client(|client| {
-                    client.last_active = client.last_active.max(Some(self.sent))
+                    client.last_active = client.last_active.max(Some(self.sent));
                 });
             }
             (_, ResponseKind::DeleteTopics(response)) => {

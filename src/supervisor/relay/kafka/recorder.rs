@@ -141,7 +141,14 @@ impl TrafficRecorder {
                 self.fetched.insert(key, fetch.offsets.end);
             }
         }
-        self.activity.newest_reader = self.activity.newest_reader.max(fetch.connection);
+        if self.bytes < MAX_BYTES {
+            let newest = self
+                .activity
+                .newest_readers
+                .entry(fetch.partition.topic.clone())
+                .or_default();
+            *newest = fetch.connection.max(*newest);
+        }
         self.record(0, |traffic| traffic.fetches.push(fetch));
     }
 
@@ -152,6 +159,7 @@ impl TrafficRecorder {
         if self.bytes >= MAX_BYTES
             || self.committed.insert(key, commit.offset) != Some(commit.offset)
         {
+            self.activity.commits += 1;
             self.record(commit.group.len(), |traffic| traffic.commits.push(commit));
         }
     }

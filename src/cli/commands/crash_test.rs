@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -149,7 +150,8 @@ async fn test(
     let plan = CrashTestPlan {
         command: args.command.clone(),
         variables,
-        log: handle.dir().path().join("service.log"),
+        log: unlinked_file(&handle.dir().path().join("service.log"))
+            .map_err(|source| Failure::system("cannot create the log of the service", &source))?,
         topics: args.topics(&feed, &options.rules),
         feed,
         options,
@@ -257,8 +259,19 @@ fn progress_line(result: &RoundResult, style: Style) -> String {
     )
 }
 
-fn last_output(log: &Path) -> std::io::Result<Vec<String>> {
-    let (mut file, mut bytes) = (std::fs::File::open(log)?, Vec::new());
+/// A file without a name is never left behind.
+fn unlinked_file(path: &Path) -> std::io::Result<File> {
+    let file = File::options()
+        .create_new(true)
+        .read(true)
+        .append(true)
+        .open(path)?;
+    std::fs::remove_file(path)?;
+    Ok(file)
+}
+
+fn last_output(mut file: &File) -> std::io::Result<Vec<String>> {
+    let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(
         file.metadata()?.len().saturating_sub(OUTPUT_BYTES),
     ))?;

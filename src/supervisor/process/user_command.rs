@@ -97,6 +97,13 @@ impl UserCommand {
     /// Sends `signal` to the user's command and the processes that it has started. Uses a helper shell, and fails if
     /// that shell cannot run.
     pub async fn signal_all(&self, signal: Signal) -> io::Result<()> {
+        if let Some(leader) = self
+            .own_group
+            .filter(|_| matches!(signal, Signal::SIGKILL | Signal::SIGSTOP))
+        {
+            // The shell needs some milliseconds to find the descendants. This fails if the group is empty.
+            let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGSTOP);
+        }
         match signaling_all(&self.child, signal)? {
             Some(watcher) => watcher.run().await,
             None => Ok(()),

@@ -2,7 +2,7 @@
 //!
 //! | state | meaning | result |
 //! |---|---|---|
-//! | lost | all groups have committed past it, or all readers have skipped it | error |
+//! | lost | all groups have committed past it, or the consumer has skipped it | error |
 //! | stuck | a live consumer has its partition, and does not advance: see [`super::stuck`] | error |
 //! | pending | anything else, such as an output in an open transaction | unknown |
 //!
@@ -46,6 +46,12 @@ pub fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
             inputs,
         }),
         non_empty(waiting).map(|inputs| match stall(matching, &inputs) {
+            Some(_) if inputs.iter().all(|input| is_skipped(matching, *input)) => {
+                RuleProblem::Lost {
+                    repair: repair(matching, inputs[0]),
+                    inputs,
+                }
+            }
             Some(time) => RuleProblem::Stuck { inputs, time },
             None => RuleProblem::Pending(inputs),
         }),
@@ -117,6 +123,17 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
         Fault::Application(ServiceFault::Stop) => Repair::FlushOnStop,
         _ => Repair::CommitLast,
     })
+}
+
+/// Whether a later input of the partition has its output, and no committed offset waits for this one.
+fn is_skipped(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
+    let mut committed = matching.topics.committed.values().flat_map(BTreeMap::keys);
+    let is_awaited = committed.any(|partition| Some(partition) == input.partition)
+        && matching.times.fetches(input).next().is_some();
+    !is_awaited
+        && matching
+            .pairs()
+            .any(|(done, _)| done[0].partition == input.partition && done[0].offset > input.offset)
 }
 
 fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration> {

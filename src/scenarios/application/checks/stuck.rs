@@ -11,6 +11,7 @@ use super::problem::{ClientProblem, Stall};
 use crate::model::defaults::STUCK_AFTER;
 use crate::scenarios::application::Recording;
 use crate::scenarios::application::outcome::Topics;
+use crate::scenarios::application::rule::Side;
 use crate::supervisor::traffic::{IncidentKind, Partition, Traffic};
 
 /// Checks whether a consumer is stuck, judging by the committed offsets of the partitions that it fetched. Skips
@@ -42,7 +43,15 @@ pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> 
             time,
         })
     });
-    Some(non_empty(stalls).map_or(ClientProblem::NotChecked { topic }, ClientProblem::Stuck))
+    // A command may list the records of any topic.
+    let has_command = recording
+        .options
+        .rules
+        .iter()
+        .any(|rule| matches!(rule.input, Side::Command(_)));
+    non_empty(stalls)
+        .map(ClientProblem::Stuck)
+        .or((!has_command).then_some(ClientProblem::NotChecked { topic }))
 }
 
 /// Estimates when the first committed record at or after `offset` became readable. Uses the time of its first fetch, or

@@ -1,15 +1,13 @@
 //! The fault of each round. The relay holds a request or a response until the kill, so no round races for a gap.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use nix::sys::signal::Signal;
-use tokio::time::Instant;
 
 use super::service::GRACE_PERIOD;
-use super::{CrashTest, Load, Result, STEP_TIMEOUT};
+use super::{CrashTest, Load, Result};
 use crate::client::admin::CoordinatorOf;
 use crate::scenarios::application::round::{Round, RoundStatus};
 use crate::scenarios::error::until;
@@ -19,7 +17,7 @@ use crate::supervisor::{
 };
 
 /// The default of `auto.commit.interval.ms`.
-const AUTO_COMMIT: Duration = Duration::from_secs(5);
+pub const AUTO_COMMIT: Duration = Duration::from_secs(5);
 /// Long enough for a client to react, or to send its next requests.
 pub const MOMENT: Duration = Duration::from_millis(400);
 /// The default of Apache Kafka's `broker.session.timeout.ms`.
@@ -33,27 +31,6 @@ fn missed(step: FaultApi) -> RoundStatus {
 }
 
 impl CrashTest<'_> {
-    /// Why a round does not apply; `None` if it does.
-    pub(super) fn obstacle(&self, round: Round) -> Option<String> {
-        if let Some(step) = round
-            .step()
-            .filter(|step| !self.activity.steps.contains(step))
-        {
-            return Some(format!("the service has no {step} step"));
-        }
-        let why = match round {
-            Round::AbortedInput if self.plan.feed.topics.is_empty() => {
-                "a command feeds the service"
-            }
-            Round::NoOffsets if !self.has_committed() => "the service commits no offsets",
-            Round::SecondInstance | Round::FrozenInstance if self.has_fixed_id() => {
-                "two instances would have the same transactional.id or group.instance.id"
-            }
-            _ => return None,
-        };
-        Some(why.to_owned())
-    }
-
     /// Returns the status that the round has if the rules hold.
     pub(super) async fn inject(&mut self, round: Round) -> Result<RoundStatus> {
         match round {
@@ -64,8 +41,15 @@ impl CrashTest<'_> {
                 }
                 self.restart().await
             }
-            Round::KillBefore(step) => self.kill_at(step, ClientEffect::HoldRequests(step)).await,
-            Round::KillAfter(step) => self.kill_at(step, ClientEffect::HoldResponses(step)).await,
+            Round::KillBefore(step) | Round::KillAfter(step) => {
+                for hold in self.holds(round, step) {
+                    let status = self.kill_at(step, hold).await?;
+                    if status != RoundStatus::Passed {
+                        return Ok(status);
+                    }
+                }
+                Ok(RoundStatus::Passed)
+            }
             Round::LostResponse(step) => {
                 self.aim(step, ClientEffect::LoseResponse(self.once(step)))
                     .await
@@ -89,44 +73,6 @@ impl CrashTest<'_> {
         }
     }
 
-    /// Estimates the time between two commits, if the service commits.
-    pub(super) async fn measure_commit_interval(&mut self) -> Result<()> {
-        let within = if self.activity.steps.contains(&FaultApi::JoinGroup) {
-            STEP_TIMEOUT
-        } else {
-            // A consumer without a group may keep its offsets elsewhere.
-            AUTO_COMMIT + MOMENT
-        };
-        let waiting = Instant::now();
-        if !self.wait(Load::Idle, within, Self::has_committed).await? {
-            return Ok(());
-        }
-        // A timer of the service cannot have started before the service.
-        self.commit_interval = self.started.elapsed();
-        if waiting.elapsed() < MOMENT {
-            // Some services commit their first records at once, and later ones rarely.
-            self.pass_time(Load::Idle, MOMENT).await?;
-            let commits = self.activity.commits;
-            self.wait(Load::Steady, self.step_timeout(), |test| {
-                test.activity.commits > commits
-            })
-            .await?;
-            self.commit_interval = waiting.elapsed();
-        }
-        Ok(())
-    }
-
-    /// The output topic of the rules to which the service has sent the most batches.
-    fn main_output(&self) -> Option<&str> {
-        let mut batches = BTreeMap::<&str, u64>::new();
-        for batch in &self.recording.traffic.batches {
-            if self.recording.is_output(&batch.partition) {
-                *batches.entry(&batch.partition.topic).or_default() += 1;
-            }
-        }
-        batches.keys().copied().max_by_key(|topic| batches[topic])
-    }
-
     fn once(&self, api: FaultApi) -> RequestFilter {
         RequestFilter {
             api,
@@ -146,12 +92,6 @@ impl CrashTest<'_> {
             _ => ResponseError::CoordinatorLoadInProgress,
         };
         ClientEffect::Fail(self.once(step), error.code())
-    }
-
-    pub(super) fn has_committed(&self) -> bool {
-        [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
-            .iter()
-            .any(|step| self.activity.steps.contains(step))
     }
 
     pub(super) async fn restart(&mut self) -> Result<RoundStatus> {
@@ -180,13 +120,18 @@ impl CrashTest<'_> {
         if step == FaultApi::JoinGroup {
             self.kill().await?;
         }
+        let load = if effect == ClientEffect::HoldResponses(FaultApi::OffsetCommit) {
+            Load::Watched
+        } else {
+            Load::Steady
+        };
         let id = self.arm(effect).await?;
         if step == FaultApi::JoinGroup {
             self.spawn().await?;
         }
         self.feed.push_to_each_partition()?;
         let is_hit = self
-            .wait(Load::Steady, self.step_timeout(), |test| {
+            .wait(load, self.step_timeout(), |test| {
                 test.activity.last_hit == Some(id)
             })
             .await?;
@@ -198,15 +143,39 @@ impl CrashTest<'_> {
         })
     }
 
+    /// One hold for each kill of a round.
+    fn holds(&self, round: Round, step: FaultApi) -> Vec<ClientEffect> {
+        let (outputs, batches) = (self.outputs(), &self.recording.traffic.batches);
+        match round {
+            // A service that waits for its write to one topic would never reach the next one.
+            Round::KillBefore(FaultApi::Produce)
+                if outputs
+                    .values()
+                    .max()
+                    .is_some_and(|most| *most < batches.len()) =>
+            {
+                outputs
+                    .into_keys()
+                    .map(|topic| ClientEffect::HoldWrites(topic.into()))
+                    .collect()
+            }
+            Round::KillBefore(_) => vec![ClientEffect::HoldRequests(step)],
+            Round::KillAfter(FaultApi::OffsetCommit) if outputs.is_empty() => {
+                vec![ClientEffect::HoldResponses(step); ATTEMPTS]
+            }
+            _ => vec![ClientEffect::HoldResponses(step)],
+        }
+    }
+
     async fn kill_at(&mut self, step: FaultApi, hold: ClientEffect) -> Result<RoundStatus> {
-        let holds_outputs = hold == ClientEffect::HoldRequests(FaultApi::Produce);
+        let holds_outputs = step == FaultApi::Produce && hold != ClientEffect::HoldResponses(step);
         let status = self.aim(step, hold).await?;
         if status != RoundStatus::Passed {
             return Ok(status);
         }
         if holds_outputs {
             // A service that does not wait for its outputs commits meanwhile.
-            self.pass_time(Load::Idle, self.commit_interval.max(AUTO_COMMIT) + MOMENT)
+            self.pass_time(Load::Steady, self.commit_interval.max(AUTO_COMMIT) + MOMENT)
                 .await?;
         }
         self.restart().await
@@ -354,10 +323,13 @@ impl CrashTest<'_> {
     async fn start_without_offsets(&mut self) -> Result<RoundStatus> {
         self.stop().await?;
         self.expire_inputs().await?;
-        self.arm(ClientEffect::HoldRequests(FaultApi::OffsetCommit))
+        let hold = self
+            .arm(ClientEffect::HoldRequests(FaultApi::OffsetCommit))
             .await?;
         self.spawn().await?;
-        if !self.wait_until_started().await? {
+        // Some consumers commit their start offsets before they fetch.
+        let is_up = |test: &Self| test.has_started() || test.activity.last_hit == Some(hold);
+        if !self.wait(Load::Idle, self.step_timeout(), is_up).await? {
             return Ok(missed(FaultApi::Fetch));
         }
         self.kill().await?;

@@ -32,7 +32,7 @@ impl CrashTest<'_> {
         Ok(status)
     }
 
-    /// Lets the first instance get its partitions back while it has records in hand.
+    /// Lets the first instance get its partitions back while it has records in hand. It must then catch up alone.
     async fn stop_second(&mut self) -> Result<()> {
         let Some(second) = self.service.instances.get(1) else {
             return Ok(());
@@ -66,7 +66,8 @@ impl CrashTest<'_> {
         self.pass_time(Load::Steady, MOMENT).await?;
         self.service.signal(Signal::SIGCONT).await?;
         self.note(ServiceFault::Resume).await?;
-        self.pass_time(Load::Steady, HEARTBEAT + MOMENT).await?;
+        self.pass_time(Load::Steady, 2 * MOMENT).await?;
+        self.stop_second().await?;
         Ok(status)
     }
 
@@ -98,6 +99,8 @@ impl CrashTest<'_> {
             RoundStatus::NotApplicable(
                 "a second instance exits: it may have a fixed port or directory".into(),
             )
+        } else if self.unclaimed_members().await?.is_empty() {
+            RoundStatus::NotApplicable("a second instance does not join the group".into())
         } else {
             RoundStatus::Missed("no partition moved to the second instance".into())
         })

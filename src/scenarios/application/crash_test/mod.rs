@@ -7,13 +7,13 @@ mod faults;
 mod feed;
 mod instances;
 mod service;
+mod steps;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio::time::Instant;
 
 use self::feed::Feed;
 use self::service::Service;
@@ -36,6 +36,8 @@ pub use feed::FeedPlan;
 
 /// The time between two records of the steady feed, and between two looks at the relays.
 const TICK: Duration = Duration::from_millis(25);
+/// No relay can hold a write to a database, so the kill after a commit must come before that write has ended.
+const SHORT_TICK: Duration = Duration::from_millis(2);
 /// The time between two checks of the rules. It grows while a service makes no progress.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// The longest wait for a step of the service: above the 30 s between the commits of Kafka Streams.
@@ -49,7 +51,7 @@ pub struct CrashTestPlan {
     pub command: Vec<OsString>,
     pub variables: Vec<(&'static str, String)>,
     /// The file for the service's stdout and stderr.
-    pub log: PathBuf,
+    pub log: std::fs::File,
     /// The topics to create, with their numbers of partitions.
     pub topics: BTreeMap<String, u32>,
     pub feed: FeedPlan,
@@ -89,7 +91,8 @@ pub struct CrashTest<'a> {
     feed: Feed<'a>,
     service: Service,
     topics: Topics,
-    ticks: Interval,
+    /// When the steady feed writes its next record.
+    next_record: Instant,
     /// What the relays had seen at the last tick.
     activity: Activity,
     started: Instant,
@@ -111,8 +114,7 @@ impl<'a> CrashTest<'a> {
         register_profiles(spec, Some(handle));
         let reader = TopicReader::new(spec);
         create_topics(&reader, &plan.topics).await?;
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let feed = Feed::open(plan, &reader).await?;
         let mut test = Self {
             plan,
@@ -122,7 +124,7 @@ impl<'a> CrashTest<'a> {
             feed,
             service: Service::default(),
             topics: Topics::default(),
-            ticks,
+            next_record: Instant::now(),
             activity: Activity::default(),
             started: Instant::now(),
             commit_interval: Duration::ZERO,
@@ -246,17 +248,25 @@ impl<'a> CrashTest<'a> {
     }
 
     /// Lets the feed send for a moment, starts the service again if it has exited, and looks at the relays.
-    async fn tick(&mut self) -> Result<()> {
-        tokio::select! {
-            _ = self.ticks.tick() => {}
-            error = self.feed.send() => return Err(error),
+    async fn tick(&mut self, load: Load) -> Result<()> {
+        if load != Load::Idle && Instant::now() >= self.next_record {
+            self.feed.push(1)?;
+            self.next_record = Instant::now() + TICK;
+        }
+        let length = if load == Load::Watched {
+            SHORT_TICK
+        } else {
+            TICK
+        };
+        if let Ok(error) = tokio::time::timeout(length, self.feed.send()).await {
+            return Err(error);
         }
         self.restart_if_exited().await?;
         self.activity = self.handle.activity().await?;
         Ok(())
     }
 
-    /// Returns whether the condition was met in time. With [`Load::Steady`], each tick feeds a record.
+    /// Returns whether the condition was met in time.
     async fn wait(
         &mut self,
         load: Load,
@@ -265,10 +275,7 @@ impl<'a> CrashTest<'a> {
     ) -> Result<bool> {
         let deadline = Instant::now() + within;
         while Instant::now() < deadline {
-            if load == Load::Steady {
-                self.feed.push(1)?;
-            }
-            self.tick().await?;
+            self.tick(load).await?;
             if is_met(self) {
                 return Ok(true);
             }
@@ -363,6 +370,8 @@ impl<'a> CrashTest<'a> {
 enum Load {
     Idle,
     Steady,
+    /// Steady, with a look at the relays after each [`SHORT_TICK`].
+    Watched,
 }
 
 async fn create_topics(

@@ -78,15 +78,11 @@ impl CrashTest<'_> {
 
     pub(super) async fn spawn(&mut self) -> Result<()> {
         self.service.before_start = self.handle.activity().await?;
-        let log = tokio::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(&self.plan.log)
-            .await?;
+
         let command = UserCommand::spawn(
             &self.plan.command,
             &self.plan.variables,
-            StdoutTarget::File(log.into_std().await),
+            StdoutTarget::File(self.plan.log.try_clone()?),
             ProcessGroup::New,
         )
         .await?;
@@ -147,7 +143,13 @@ impl CrashTest<'_> {
             if !self.feed.has_begun() {
                 return Err(CrashTestError::Exited(exit));
             }
-            self.service.instances.remove(index);
+            let exited = self.service.instances.remove(index);
+            if !exited.members.is_empty() {
+                self.claim_members().await?;
+                for other in &mut self.service.instances {
+                    other.members = &other.members - &exited.members;
+                }
+            }
             self.service.exits += 1;
             self.service.has_newest_exited |= index == self.service.instances.len();
             self.note(ServiceFault::Exit).await?;
@@ -185,7 +187,7 @@ impl CrashTest<'_> {
     }
 
     /// The group of each member id that is not assigned to an instance.
-    async fn unclaimed_members(&self) -> Result<BTreeMap<String, String>> {
+    pub(super) async fn unclaimed_members(&self) -> Result<BTreeMap<String, String>> {
         let mut all = BTreeMap::new();
         for group in self.handle.traffic().await?.groups() {
             let members = until("a group is described", self.reader.limit, async || {

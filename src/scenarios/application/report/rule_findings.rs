@@ -34,6 +34,7 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
         RuleProblem::Pending(inputs) => {
             let what = "pending: neither processed nor committed";
             stories(FindingKind::Pending, &inputs, what)
+                .detail("was the consumer stopped too early, or has it left its group?")
         }
         RuleProblem::InOpenTransaction(inputs) => {
             let what = "with their output in an open transaction";
@@ -109,12 +110,12 @@ fn repetition(times: &RecordTimes<'_>, [first, last]: &[Occurrence<'_>; 2]) -> S
     format!("{first}, again at {last}{}", sent.unwrap_or_default())
 }
 
-/// What happened to an input, in the order of time: its last fetch, its commit, and the faults around them.
+/// What happened to an input, in the order of time: its fetches, its commit, and the faults around them.
 fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
     if input.partition.is_none() {
         return input.to_string();
     }
-    let (fetch, commit) = (times.fetches(input).last(), times.commit(input));
+    let (fetch, commit) = (times.fetches(input).next(), times.commit(input));
     let mut events = Vec::new();
     events.extend(fetch.map(|fetch| {
         (
@@ -122,6 +123,8 @@ fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
             format!("fetched by {}", times.traffic.clients[fetch.client].id),
         )
     }));
+    let again = times.fetches(input).skip(1).last();
+    events.extend(again.map(|fetch| (fetch.at, String::from("fetched again"))));
     events.extend(commit.map(|commit| (commit.at, String::from("committed"))));
     let rebalance = fetch.and_then(|fetch| times.rebalance_after(fetch));
     events.extend(rebalance.map(|at| (at, String::from("rebalance"))));

@@ -190,3 +190,16 @@ fn decoding_recorded_traffic_fails_if_a_batch_refers_to_an_unknown_client() {
     assert!(Recording::decode(&recording.encode()).is_some());
     assert!(Recording::decode(&recording.last(|batch| batch.client = 1).encode()).is_none());
 }
+
+#[test]
+fn an_input_that_a_consumer_without_commits_has_passed_is_lost() {
+    fetched_two("in -> out")
+        .acked("b")
+        .alive_for(30)
+        .finds(&[MissingOutput]);
+    fetched_two("in -> out")
+        .acked("b")
+        .committed(0)
+        .alive_for(30)
+        .finds(&[StuckGroup]);
+}

@@ -36,6 +36,8 @@ pub enum ClientEffect {
     HoldRequests(FaultApi),
     /// The node executes requests, and their successful responses wait until the fault ends.
     HoldResponses(FaultApi),
+    /// Like `HoldRequests`, for the produce requests that have this topic.
+    HoldWrites(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,6 +167,7 @@ impl fmt::Display for ClientFault {
             ClientEffect::Reset => write!(f, "reset {client}={nodes}"),
             ClientEffect::HoldRequests(api) => write!(f, "hold {api} requests"),
             ClientEffect::HoldResponses(api) => write!(f, "hold {api} responses"),
+            ClientEffect::HoldWrites(topic) => write!(f, "hold produce requests for {topic}"),
             ClientEffect::LoseResponse(filter) => write!(f, "lose-response {}", filter.api),
             ClientEffect::Fail(filter, code) => {
                 write!(f, "fail {} {}", filter.api, ErrorCode(*code).name())

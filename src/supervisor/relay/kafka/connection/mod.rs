@@ -145,8 +145,7 @@ impl ClientConnection {
                 pending = Some(refusal);
                 bytes.clear();
             } else if let Some((api, frame::Request { head, mut body, .. })) = self.decode(&bytes) {
-                let hold = FaultApi::of(api).map(ClientEffect::HoldRequests);
-                if !requests.stays_open_during(self.wait_for_end(hold)).await {
+                if !requests.stays_open_during(self.hold(api, &body)).await {
                     drop(self.observer.request(body));
                     break;
                 }
@@ -378,6 +377,18 @@ impl ClientConnection {
         hits.inspect(|active| self.note_hit(active.id, &active.fault))
             .count()
             > 0
+    }
+
+    /// Waits while a fault holds this request.
+    async fn hold(&self, api: ApiKey, request: &RequestKind) {
+        self.wait_for_end(FaultApi::of(api).map(ClientEffect::HoldRequests))
+            .await;
+        if let RequestKind::Produce(produce) = request {
+            for topic in &produce.topic_data {
+                self.wait_for_end(Some(ClientEffect::HoldWrites(topic.name.to_string())))
+                    .await;
+            }
+        }
     }
 
     /// Waits until no fault with this effect applies to the connection.

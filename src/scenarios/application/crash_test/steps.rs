@@ -1,0 +1,81 @@
+//! Learns the steps and the outputs of the service from its traffic.
+
+use std::collections::BTreeMap;
+
+use tokio::time::Instant;
+
+use super::faults::{AUTO_COMMIT, MOMENT};
+use super::{CrashTest, Load, Result, Round, STEP_TIMEOUT};
+use crate::supervisor::FaultApi;
+
+impl CrashTest<'_> {
+    /// Why a round does not apply; `None` if it does.
+    pub(super) fn obstacle(&self, round: Round) -> Option<String> {
+        if let Some(step) = round
+            .step()
+            .filter(|step| !self.activity.steps.contains(step))
+        {
+            return Some(format!("the service has no {step} step"));
+        }
+        let why = match round {
+            Round::AbortedInput if self.plan.feed.topics.is_empty() => {
+                "a command feeds the service"
+            }
+            Round::NoOffsets if !self.has_committed() => "the service commits no offsets",
+            Round::SecondInstance | Round::FrozenInstance if self.has_fixed_id() => {
+                "two instances would have the same transactional.id or group.instance.id"
+            }
+            _ => return None,
+        };
+        Some(why.to_owned())
+    }
+
+    /// Estimates the time between two commits, if the service commits.
+    pub(super) async fn measure_commit_interval(&mut self) -> Result<()> {
+        let within = if self.activity.steps.contains(&FaultApi::JoinGroup) {
+            STEP_TIMEOUT
+        } else {
+            // A consumer without a group may keep its offsets elsewhere.
+            AUTO_COMMIT + MOMENT
+        };
+        let waiting = Instant::now();
+        if !self.wait(Load::Steady, within, Self::has_committed).await? {
+            return Ok(());
+        }
+        // A timer of the service cannot have started before the service.
+        self.commit_interval = self.started.elapsed();
+        if waiting.elapsed() < MOMENT {
+            // Some services commit their first records at once, and later ones rarely.
+            self.pass_time(Load::Idle, MOMENT).await?;
+            let commits = self.activity.commits;
+            self.wait(Load::Steady, self.step_timeout(), |test| {
+                test.activity.commits > commits
+            })
+            .await?;
+            self.commit_interval = waiting.elapsed();
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_committed(&self) -> bool {
+        [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
+            .iter()
+            .any(|step| self.activity.steps.contains(step))
+    }
+
+    /// The number of batches that the service has sent to each output topic of the rules.
+    pub(super) fn outputs(&self) -> BTreeMap<&str, usize> {
+        let mut batches = BTreeMap::<&str, usize>::new();
+        for batch in &self.recording.traffic.batches {
+            if self.recording.is_output(&batch.partition) {
+                *batches.entry(&batch.partition.topic).or_default() += 1;
+            }
+        }
+        batches
+    }
+
+    pub(super) fn main_output(&self) -> Option<&str> {
+        let batches = self.outputs();
+        batches.keys().copied().max_by_key(|topic| batches[topic])
+    }
+}

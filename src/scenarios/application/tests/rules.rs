@@ -203,3 +203,28 @@ fn an_input_that_a_consumer_without_commits_has_passed_is_lost() {
         .alive_for(30)
         .finds(&[StuckGroup]);
 }
+
+/// The files are from `crash-test --report` on the services of `examples/mistakes`.
+#[test]
+fn recordings_of_librdkafka_services_keep_their_findings() {
+    let worst = |bytes: &[u8]| {
+        let report = Recording::decode(bytes).unwrap().report();
+        let worst = report
+            .findings
+            .first()
+            .filter(|finding| finding.severity <= Severity::Unknown);
+        worst.map(|finding| finding.kind)
+    };
+    assert_eq!(
+        worst(include_bytes!("recordings/off-by-one-bug.msgpack")),
+        Some(MissingOutput)
+    );
+    assert_eq!(
+        worst(include_bytes!("recordings/offsets-outside-bug.msgpack")),
+        Some(RepeatedOutput)
+    );
+    assert_eq!(
+        worst(include_bytes!("recordings/offsets-outside-fixed.msgpack")),
+        None
+    );
+}

@@ -121,7 +121,6 @@ pub fn check_rule(matching: &Matching<'_>) -> Option<Doubt> {
     {
         Some(Doubt::RemovedRecords)
     } else {
-        (!rule.exactly_once && inputs.committed.values().any(|all| all.len() > 1))
-            .then_some(Doubt::RepeatedIds)
+        (!rule.exactly_once && matching.has_ambiguous_ids()).then_some(Doubt::RepeatedIds)
     }
 }

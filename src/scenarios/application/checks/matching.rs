@@ -5,9 +5,10 @@ use std::fmt;
 use indexmap::IndexMap;
 
 use super::record_times::RecordTimes;
+use crate::scenarios::application::Recording;
 use crate::scenarios::application::outcome::{BatchState, PartitionLog, Topics};
 use crate::scenarios::application::rule::{Rule, Side};
-use crate::supervisor::traffic::{Partition, Traffic};
+use crate::supervisor::traffic::Partition;
 
 /// A finding shows this many characters of an id.
 const ID_SHOWN: usize = 40;
@@ -18,6 +19,7 @@ pub struct Matching<'a> {
     pub outputs: Occurrences<'a>,
     pub times: RecordTimes<'a>,
     pub topics: &'a Topics,
+    recording: &'a Recording,
 }
 
 /// A record of a topic, or a line that a command has printed.
@@ -25,6 +27,8 @@ pub struct Matching<'a> {
 pub struct Occurrence<'a> {
     pub id: &'a str,
     pub key: Option<&'a str>,
+    /// Its ids for all rules.
+    ids: &'a [Option<String>],
     /// `None` for a line.
     pub partition: Option<&'a Partition>,
     /// The number of a line, counted from 1.
@@ -60,6 +64,7 @@ impl<'a> Occurrences<'a> {
                 all.committed.entry(id).or_default().push(Occurrence {
                     id,
                     key: None,
+                    ids: &[],
                     partition: None,
                     offset,
                 });
@@ -84,6 +89,7 @@ impl<'a> Occurrences<'a> {
                     by_id.entry(id).or_default().push(Occurrence {
                         id,
                         key: record.key.as_deref(),
+                        ids: &record.ids,
                         partition: Some(partition),
                         offset: record.offset,
                     });
@@ -96,14 +102,33 @@ impl<'a> Occurrences<'a> {
 }
 
 impl<'a> Matching<'a> {
-    pub fn new(rule: &'a Rule, traffic: &'a Traffic, topics: &'a Topics) -> Self {
+    pub fn new(rule: &'a Rule, recording: &'a Recording) -> Self {
+        let Recording {
+            traffic, topics, ..
+        } = recording;
         Self {
+            recording,
             rule,
             inputs: Occurrences::new(std::slice::from_ref(&rule.input), topics),
             outputs: Occurrences::new(&rule.outputs, topics),
             times: RecordTimes::new(traffic),
             topics,
         }
+    }
+
+    /// Whether two different inputs have the same id. In the output of another rule, records with the same ids are one
+    /// record that was delivered twice.
+    pub fn has_ambiguous_ids(&self) -> bool {
+        self.inputs
+            .committed
+            .values()
+            .filter(|all| all.len() > 1)
+            .any(|all| {
+                let is_output = all[0]
+                    .partition
+                    .is_some_and(|partition| self.recording.is_output(partition));
+                !is_output || all.iter().any(|input| input.ids != all[0].ids)
+            })
     }
 
     pub fn input_records(&self) -> u64 {

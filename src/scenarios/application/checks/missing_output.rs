@@ -116,6 +116,14 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
     let Some(fetch) = matching.times.fetches(input).last() else {
         return Some(Repair::StartOffset);
     };
+    // The instance that has committed the input has never fetched it.
+    let committed = matching.times.commit(input).map(|commit| commit.at);
+    let mut faults = matching.times.faults_after(fetch);
+    if faults.any(|period| {
+        period.fault == Fault::Application(ServiceFault::Kill) && Some(period.began) < committed
+    }) {
+        return Some(Repair::StartOffset);
+    }
     if matching.times.rebalance_after(fetch).is_some() {
         return Some(Repair::FlushOnRevoke);
     }

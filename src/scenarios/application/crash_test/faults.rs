@@ -1,5 +1,6 @@
 //! The fault of each round. The relay holds a request or a response until the kill, so no round races for a gap.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -47,6 +48,9 @@ impl CrashTest<'_> {
                     if status != RoundStatus::Passed {
                         return Ok(status);
                     }
+                }
+                if round == Round::KillBefore(FaultApi::Produce) {
+                    self.kill_with_slow_leaders().await?;
                 }
                 Ok(RoundStatus::Passed)
             }
@@ -167,6 +171,36 @@ impl CrashTest<'_> {
         }
     }
 
+    /// Holds the outputs for one leader, so that later outputs overtake them. The service may happen to wait for just
+    /// that leader, so each has its turn, unless commits are too rare for that.
+    async fn kill_with_slow_leaders(&mut self) -> Result<()> {
+        let leaders: BTreeSet<_> = self.used_leaders().await?.into_iter().collect();
+        let turns = if leaders.len() < 2 {
+            0
+        } else if self.commit_interval < AUTO_COMMIT / 2 {
+            ATTEMPTS
+        } else {
+            1
+        };
+        for leader in leaders.into_iter().take(turns) {
+            let hold = ClientFault {
+                client: None,
+                nodes: Some(vec![leader]),
+                effect: ClientEffect::HoldRequests(FaultApi::Produce),
+            };
+            let id = self.handle.inject(Fault::Client(hold), None).await?.id;
+            self.feed.push_to_each_partition()?;
+            self.wait(Load::Steady, self.step_timeout(), |test| {
+                test.activity.last_hit == Some(id)
+            })
+            .await?;
+            self.pass_time(Load::Steady, self.commit_interval + MOMENT)
+                .await?;
+            self.restart().await?;
+        }
+        Ok(())
+    }
+
     async fn kill_at(&mut self, step: FaultApi, hold: ClientEffect) -> Result<RoundStatus> {
         let holds_outputs = step == FaultApi::Produce && hold != ClientEffect::HoldResponses(step);
         let status = self.aim(step, hold).await?;
@@ -268,28 +302,8 @@ impl CrashTest<'_> {
     /// Kills the leader of a partition that the service has written to, or else of one that it reads. It spares the
     /// group coordinators if it can, because librdkafka sometimes stalls after their failover, whatever the service does.
     async fn kill_leader(&mut self) -> Result<RoundStatus> {
-        let (recording, view) = (&self.recording, self.reader.view().await?);
-        let output = self.main_output();
-        let written = recording
-            .traffic
-            .batches
-            .iter()
-            .rev()
-            .map(|batch| &batch.partition)
-            .filter(|partition| Some(&*partition.topic) == output);
-        let inputs = self
-            .topics
-            .logs
-            .keys()
-            .filter(|partition| recording.is_input(partition));
-        let mut used: Vec<_> = written.collect();
-        if used.is_empty() {
-            used.extend(inputs);
-        }
         let coordinators = self.coordinators().await?;
-        let leaders = used
-            .iter()
-            .filter_map(|partition| view.leader(&partition.topic, partition.index as u32));
+        let leaders = self.used_leaders().await?.into_iter();
         let Some(leader) =
             leaders.min_by_key(|node| coordinators.contains(&self.reader.brokers[node.position()]))
         else {

@@ -38,7 +38,7 @@ pub struct Feed<'a> {
     topics: Vec<FedTopic<'a>>,
     command: Option<FeedCommand<'a>>,
     /// The last number that was given to a record.
-    last: u64,
+    pub last: u64,
 }
 
 struct FedTopic<'a> {

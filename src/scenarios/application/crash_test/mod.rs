@@ -44,6 +44,10 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 const STEP_TIMEOUT: Duration = Duration::from_secs(45);
 /// The longest wait without a new output: above the default timeout of a transaction, and the check for it.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(100);
+/// The part of the first round that a service may spend on connections and timers, however fast it is.
+const WARM_UP: Duration = Duration::from_secs(2);
+/// The records that a round may leave to a slow service, which may handle them as one batch.
+const BACKLOG: u32 = 250;
 /// A service that exits this often without a new output does not recover.
 const MAX_EXITS: u32 = 5;
 
@@ -96,6 +100,8 @@ pub struct CrashTest<'a> {
     /// What the relays had seen at the last tick.
     activity: Activity,
     started: Instant,
+    /// How long the service took for a record in the first round. The feed and the time limits adapt to it.
+    time_per_record: Duration,
     /// Zero until the service has committed.
     commit_interval: Duration,
     rounds: Vec<RoundResult>,
@@ -127,6 +133,7 @@ impl<'a> CrashTest<'a> {
             next_record: Instant::now(),
             activity: Activity::default(),
             started: Instant::now(),
+            time_per_record: Duration::ZERO,
             commit_interval: Duration::ZERO,
             rounds: Vec::new(),
             recording: Recording::default(),
@@ -204,10 +211,12 @@ impl<'a> CrashTest<'a> {
         if let Some(why) = self.obstacle(round) {
             return Ok(RoundStatus::NotApplicable(why));
         }
+        let began = Instant::now();
         let injected = self.inject(round).await?;
         self.handle.heal(HealScope::All).await?;
         let mut status = self.catch_up().await?;
         if status == RoundStatus::Passed && round == Round::NoFault {
+            self.time_per_record = began.elapsed().saturating_sub(WARM_UP) / self.feed.last as u32;
             self.measure_commit_interval().await?;
         } else if status == RoundStatus::Passed && self.service.instances.len() > 1 {
             status = self.redeploy().await?;
@@ -233,7 +242,9 @@ impl<'a> CrashTest<'a> {
         } else {
             STEP_TIMEOUT
         };
-        least.max(2 * self.commit_interval)
+        least
+            .max(2 * self.commit_interval)
+            .max(BACKLOG * self.time_per_record)
     }
 
     /// Stops the application under test and returns the crash test's report. The report uses the data recorded before
@@ -251,7 +262,7 @@ impl<'a> CrashTest<'a> {
     async fn tick(&mut self, load: Load) -> Result<()> {
         if load != Load::Idle && Instant::now() >= self.next_record {
             self.feed.push(1)?;
-            self.next_record = Instant::now() + TICK;
+            self.next_record = Instant::now() + TICK.max(2 * self.time_per_record);
         }
         let length = if load == Load::Watched {
             SHORT_TICK
@@ -299,9 +310,12 @@ impl<'a> CrashTest<'a> {
         let worst = report.findings.first()?;
         let mut rules = self.plan.options.rules.iter();
         let least = match worst.kind {
-            FindingKind::Pending | FindingKind::NoTraffic => PENDING_TIMEOUT,
+            FindingKind::Pending | FindingKind::NoTraffic => {
+                PENDING_TIMEOUT.max(self.step_timeout())
+            }
             // Its commit interval is not known yet.
             FindingKind::StuckGroup if !self.has_committed() => PENDING_TIMEOUT,
+            FindingKind::StuckGroup => BACKLOG * self.time_per_record,
             // No commit shows that the service has passed the input of a command.
             FindingKind::MissingOutput
                 if rules.any(|rule| matches!(rule.input, Side::Command(_))) =>

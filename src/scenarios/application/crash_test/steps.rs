@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::faults::{AUTO_COMMIT, MOMENT};
 use super::{CrashTest, Load, Result, Round, STEP_TIMEOUT};
+use crate::model::NodeId;
 use crate::supervisor::FaultApi;
 
 impl CrashTest<'_> {
@@ -72,6 +73,32 @@ impl CrashTest<'_> {
             }
         }
         batches
+    }
+
+    /// The leaders of the partitions of the main output that the service has written to, or else those of its inputs.
+    pub(super) async fn used_leaders(&self) -> Result<Vec<NodeId>> {
+        let (recording, view) = (&self.recording, self.reader.view().await?);
+        let output = self.main_output();
+        let written = recording
+            .traffic
+            .batches
+            .iter()
+            .rev()
+            .map(|batch| &batch.partition)
+            .filter(|partition| Some(&*partition.topic) == output);
+        let inputs = self
+            .topics
+            .logs
+            .keys()
+            .filter(|partition| recording.is_input(partition));
+        let mut used: Vec<_> = written.collect();
+        if used.is_empty() {
+            used.extend(inputs);
+        }
+        Ok(used
+            .iter()
+            .filter_map(|partition| view.leader(&partition.topic, partition.index as u32))
+            .collect())
     }
 
     pub(super) fn main_output(&self) -> Option<&str> {

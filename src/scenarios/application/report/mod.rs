@@ -155,10 +155,7 @@ impl ApplicationReport {
     /// Builds the report for an application under test by running all checks on its recorded Kafka traffic.
     pub fn new(recording: Recording) -> Self {
         let Recording {
-            traffic,
-            topics,
-            options,
-            ..
+            traffic, options, ..
         } = &recording;
         let mut findings: Vec<_> = check_run(&recording)
             .into_iter()
@@ -174,7 +171,7 @@ impl ApplicationReport {
             clients.push(summary);
         }
         for rule in &options.rules {
-            let matching = Matching::new(rule, traffic, topics);
+            let matching = Matching::new(rule, &recording);
             let mut own: Vec<_> = check_rule(&matching)
                 .into_iter()
                 .map(|problem| rule_findings::describe(&matching, problem))

@@ -228,3 +228,18 @@ fn recordings_of_librdkafka_services_keep_their_findings() {
         None
     );
 }
+
+#[test]
+fn the_second_stage_of_a_pipeline_may_get_a_record_twice() {
+    let second = || fetched_two("out -> dead").acked("aba").stored("dead", "ab");
+    second().finds(&[Undecided]);
+    second().expect("in -> out").finds(&[]);
+}
+
+#[test]
+fn the_advice_for_a_loss_depends_on_whether_the_commit_came_before_the_kill() {
+    let advice = |run: Run| run.finds(&[MissingOutput]).findings[0].details[1].clone();
+    let behind = || fetched_two("in -> out").acked("a");
+    assert!(advice(behind().committed(2).fault(APP_KILL)).starts_with("commit only after"));
+    assert!(advice(behind().fault(APP_KILL).after(1).committed(2)).contains("skipped"));
+}

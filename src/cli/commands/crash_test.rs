@@ -26,7 +26,6 @@ use crate::ports::PlanPolicy;
 use crate::scenarios::application::crash_test::{
     CrashTest, CrashTestError, CrashTestPlan, FeedPlan,
 };
-use crate::scenarios::application::finding::FindingKind;
 use crate::scenarios::application::report::ApplicationReport;
 use crate::scenarios::application::round::{Round, RoundResult, RoundStatus};
 use crate::scenarios::application::rule::Rule;
@@ -140,13 +139,7 @@ async fn test(
     let (spec, handle) = (cluster.spec()?, cluster.connect().await?);
     let mut variables = env::variables(&spec);
     variables.push(environment::with_cluster_of_run(&spec.name));
-    let mut options = args.verdict.options();
-    // The rounds show whether these lose anything.
-    if !options.strict {
-        options
-            .allowed
-            .extend([FindingKind::EarlyCommit, FindingKind::Unacked]);
-    }
+    let options = args.verdict.options();
     let plan = CrashTestPlan {
         command: args.command.clone(),
         variables,

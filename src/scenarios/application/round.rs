@@ -186,12 +186,25 @@ impl RoundStatus {
 }
 
 impl CrashTestResult {
+    /// Withdraws the pass of `kill-before-produce`: there is a gap between commit and output, and no kill has met it.
+    pub fn note_early_commit(&mut self) {
+        for result in &mut self.rounds {
+            if result.round == Round::KillBefore(FaultApi::Produce)
+                && result.status == RoundStatus::Passed
+            {
+                let why = "commits came before their outputs, but no kill fell into such a gap";
+                result.status = RoundStatus::Missed(why.into());
+            }
+        }
+    }
+
     /// Returns the test round with the worst result, which decides the overall verdict. `None` if all rounds passed.
     pub fn worst(&self) -> Option<&RoundResult> {
         let open = self
             .rounds
             .iter()
             .filter(|round| round.status.conclusion() != Conclusion::Pass);
-        open.max_by_key(|round| round.status.conclusion())
+        open.rev()
+            .max_by_key(|round| (round.status.conclusion(), round.status.ends_the_test()))
     }
 }

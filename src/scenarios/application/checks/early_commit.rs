@@ -1,9 +1,11 @@
 //! An input must not be committed before its first output is acked, because a crash in between loses it.
 //!
 //! A commit in a transaction is exempt. The check needs the first output, so it needs complete logs and unique ids.
+//! A service that writes such an output after a kill has shown that it stores its inputs, so it is exempt, too.
 
 use super::matching::Matching;
 use super::problem::RuleProblem;
+use crate::supervisor::{Fault, ServiceFault};
 
 /// Reports input records whose offset the application committed before their first output record was acked. A crash
 /// between the two would lose the output. Transactional commits are exempt.
@@ -12,19 +14,30 @@ pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let known = matching.pairs().filter(|(inputs, _)| {
         inputs.len() == 1 && !matching.outputs.lacks_records && !matching.inputs.lacks_records
     });
-    let mut early = known.filter_map(|(inputs, outputs)| {
+    let early = known.filter_map(|(inputs, outputs)| {
         let commit = times
             .commit(inputs[0])
             .filter(|commit| !commit.transactional)?;
         let acked = outputs
             .iter()
-            .filter_map(|output| Some(times.ack(*output)?.ended))
-            .min()?;
-        Some((inputs[0], acked.checked_sub(commit.at)?))
+            .filter_map(|output| times.ack(*output))
+            .min_by_key(|batch| batch.ended)?;
+        Some((
+            inputs[0],
+            acked.ended.checked_sub(commit.at)?,
+            commit.at..acked.sent,
+        ))
     });
-    let (first, by) = early.next()?;
+    let early: Vec<_> = early.collect();
+    let mut kills = times
+        .traffic
+        .faults
+        .iter()
+        .filter(|period| period.fault == Fault::Application(ServiceFault::Kill));
+    let stores_inputs = kills.any(|kill| early.iter().any(|(.., gap)| gap.contains(&kill.began)));
+    let &(first, by, _) = early.first().filter(|_| !stores_inputs)?;
     Some(RuleProblem::EarlyCommit {
-        inputs: 1 + early.count(),
+        inputs: early.len(),
         first,
         by,
     })

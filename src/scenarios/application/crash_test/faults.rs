@@ -42,17 +42,15 @@ impl CrashTest<'_> {
                 }
                 self.restart().await
             }
-            Round::KillBefore(step) | Round::KillAfter(step) => {
-                for hold in self.holds(round, step) {
-                    let status = self.kill_at(step, hold).await?;
-                    if status != RoundStatus::Passed {
-                        return Ok(status);
-                    }
-                }
-                if round == Round::KillBefore(FaultApi::Produce) {
-                    self.kill_with_slow_leaders().await?;
-                }
-                Ok(RoundStatus::Passed)
+            Round::KillBefore(FaultApi::Produce) => self.kill_before_outputs().await,
+            Round::KillBefore(step) => self.kill_at(step, [ClientEffect::HoldRequests(step)]).await,
+            Round::KillAfter(step @ FaultApi::OffsetCommit) if self.outputs().is_empty() => {
+                self.kill_at(step, vec![ClientEffect::HoldResponses(step); ATTEMPTS])
+                    .await
+            }
+            Round::KillAfter(step) => {
+                self.kill_at(step, [ClientEffect::HoldResponses(step)])
+                    .await
             }
             Round::LostResponse(step) => {
                 self.aim(step, ClientEffect::LoseResponse(self.once(step)))
@@ -147,28 +145,29 @@ impl CrashTest<'_> {
         })
     }
 
-    /// One hold for each kill of a round.
-    fn holds(&self, round: Round, step: FaultApi) -> Vec<ClientEffect> {
-        let (outputs, batches) = (self.outputs(), &self.recording.traffic.batches);
-        match round {
-            // A service that waits for its write to one topic would never reach the next one.
-            Round::KillBefore(FaultApi::Produce)
-                if outputs
-                    .values()
-                    .max()
-                    .is_some_and(|most| *most < batches.len()) =>
-            {
-                outputs
-                    .into_keys()
-                    .map(|topic| ClientEffect::HoldWrites(topic.into()))
-                    .collect()
-            }
-            Round::KillBefore(_) => vec![ClientEffect::HoldRequests(step)],
-            Round::KillAfter(FaultApi::OffsetCommit) if outputs.is_empty() => {
-                vec![ClientEffect::HoldResponses(step); ATTEMPTS]
-            }
-            _ => vec![ClientEffect::HoldResponses(step)],
+    /// Holds all outputs, then those of each topic, then those of each leader. A service that waits for one write would
+    /// otherwise never get to the next one.
+    async fn kill_before_outputs(&mut self) -> Result<RoundStatus> {
+        let step = FaultApi::Produce;
+        let mut status = self
+            .kill_at(step, [ClientEffect::HoldRequests(step)])
+            .await?;
+        if status == RoundStatus::Passed {
+            // These records also show the outputs that are rare.
+            status = self.catch_up().await?;
         }
+        let (outputs, batches) = (self.outputs(), self.recording.traffic.batches.len());
+        if status == RoundStatus::Passed && outputs.values().all(|own| *own < batches) {
+            let holds: Vec<_> = outputs
+                .into_keys()
+                .map(|topic| ClientEffect::HoldWrites(topic.into()))
+                .collect();
+            status = self.kill_at(step, holds).await?;
+        }
+        if status == RoundStatus::Passed {
+            self.kill_with_slow_leaders().await?;
+        }
+        Ok(status)
     }
 
     /// Holds the outputs for one leader, so that later outputs overtake them. The service may happen to wait for just
@@ -201,18 +200,27 @@ impl CrashTest<'_> {
         Ok(())
     }
 
-    async fn kill_at(&mut self, step: FaultApi, hold: ClientEffect) -> Result<RoundStatus> {
-        let holds_outputs = step == FaultApi::Produce && hold != ClientEffect::HoldResponses(step);
-        let status = self.aim(step, hold).await?;
-        if status != RoundStatus::Passed {
-            return Ok(status);
+    /// Kills and restarts the service once for each hold.
+    async fn kill_at(
+        &mut self,
+        step: FaultApi,
+        holds: impl IntoIterator<Item = ClientEffect>,
+    ) -> Result<RoundStatus> {
+        for hold in holds {
+            let holds_outputs =
+                step == FaultApi::Produce && hold != ClientEffect::HoldResponses(step);
+            let status = self.aim(step, hold).await?;
+            if status != RoundStatus::Passed {
+                return Ok(status);
+            }
+            if holds_outputs {
+                // A service that does not wait for its outputs commits meanwhile.
+                self.pass_time(Load::Steady, self.commit_interval.max(AUTO_COMMIT) + MOMENT)
+                    .await?;
+            }
+            self.restart().await?;
         }
-        if holds_outputs {
-            // A service that does not wait for its outputs commits meanwhile.
-            self.pass_time(Load::Steady, self.commit_interval.max(AUTO_COMMIT) + MOMENT)
-                .await?;
-        }
-        self.restart().await
+        Ok(RoundStatus::Passed)
     }
 
     /// Holds the fetches, so that the service gets the aborted records between committed ones.
@@ -271,15 +279,20 @@ impl CrashTest<'_> {
 
     /// Stops the service with inputs that it has just fetched, and then with outputs that have no ack yet.
     async fn sigterm(&mut self) -> Result<RoundStatus> {
-        for step in [FaultApi::Fetch; ATTEMPTS]
+        let steps = [FaultApi::Fetch; ATTEMPTS]
             .into_iter()
-            .chain([FaultApi::Produce])
-        {
+            .chain([FaultApi::Produce]);
+        for (attempt, step) in (0..).zip(steps) {
             if !self.activity.steps.contains(&step) {
                 continue;
             }
             let is_busy = match step {
-                FaultApi::Fetch => self.feed_until_fetched().await?,
+                FaultApi::Fetch => {
+                    // The same time after each start would meet the same phase of a timer of the service.
+                    self.pass_time(Load::Steady, MOMENT * attempt * 2 / 3)
+                        .await?;
+                    self.feed_until_fetched().await?
+                }
                 _ => self.aim(step, ClientEffect::HoldRequests(step)).await? == RoundStatus::Passed,
             };
             if !is_busy {

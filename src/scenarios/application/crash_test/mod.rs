@@ -213,6 +213,9 @@ impl<'a> CrashTest<'a> {
         }
         let began = Instant::now();
         let injected = self.inject(round).await?;
+        if injected.ends_the_test() {
+            return Ok(injected);
+        }
         self.handle.heal(HealScope::All).await?;
         let mut status = self.catch_up().await?;
         if status == RoundStatus::Passed && round == Round::NoFault {
@@ -251,11 +254,19 @@ impl<'a> CrashTest<'a> {
     /// this stop, so that the stop is not mistaken for an injected fault.
     pub async fn finish(mut self) -> Result<ApplicationReport> {
         self.service.terminate().await?;
-        self.recording.crash_test = Some(CrashTestResult {
+        let mut report = ApplicationReport::new(self.recording);
+        let mut result = CrashTestResult {
             rounds: self.rounds,
             ..CrashTestResult::default()
-        });
-        Ok(ApplicationReport::new(self.recording))
+        };
+        let early = FindingKind::EarlyCommit;
+        if !self.plan.options.allowed.contains(&early)
+            && report.findings.iter().any(|finding| finding.kind == early)
+        {
+            result.note_early_commit();
+        }
+        report.recording.crash_test = Some(result);
+        Ok(report)
     }
 
     /// Lets the feed send for a moment, starts the service again if it has exited, and looks at the relays.
@@ -350,7 +361,13 @@ impl<'a> CrashTest<'a> {
         }
         let (mut done, mut since, mut exits) = (0, Instant::now(), self.service.exits);
         loop {
-            let (traffic, options) = (self.handle.traffic().await?, self.plan.options.clone());
+            let (traffic, mut options) = (self.handle.traffic().await?, self.plan.options.clone());
+            if !options.strict {
+                // The rounds show whether these lose anything.
+                options
+                    .allowed
+                    .extend([FindingKind::EarlyCommit, FindingKind::Unacked]);
+            }
             self.reader
                 .update(&mut self.topics, &traffic, &options.rules)
                 .await?;

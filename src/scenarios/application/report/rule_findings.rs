@@ -143,7 +143,12 @@ fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
             .iter()
             .map(|period| (period.began, period.fault.to_string())),
     );
+    let lost_by = again
+        .into_iter()
+        .flat_map(|fetch| times.faults_after(fetch).take(2));
+    events.extend(lost_by.map(|period| (period.began, period.fault.to_string())));
     events.sort();
+    events.dedup();
     let mut parts = Vec::from_iter(fetch.is_none().then(|| String::from("never fetched")));
     parts.extend(
         events

@@ -243,3 +243,10 @@ fn the_advice_for_a_loss_depends_on_whether_the_commit_came_before_the_kill() {
     assert!(advice(behind().committed(2).fault(APP_KILL)).starts_with("commit only after"));
     assert!(advice(behind().fault(APP_KILL).after(1).committed(2)).contains("skipped"));
 }
+
+#[test]
+fn an_early_commit_is_safe_if_the_output_follows_after_a_kill() {
+    let committed = || fetched_two("in -> out").committed(2);
+    committed().acked("ab").finds(&[EarlyCommit]);
+    committed().fault(APP_KILL).after(1).acked("ab").finds(&[]);
+}

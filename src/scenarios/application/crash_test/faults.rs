@@ -60,6 +60,11 @@ impl CrashTest<'_> {
                 if self.plan.options.rules.iter().any(|rule| rule.in_order) {
                     for _ in 1..ATTEMPTS {
                         self.overtake_retry().await?;
+                        // Otherwise the next attempt would only meet the retry of this one.
+                        let status = self.catch_up().await?;
+                        if status.ends_the_test() {
+                            return Ok(status);
+                        }
                     }
                 }
                 self.overtake_retry().await

@@ -1,5 +1,6 @@
 //! A PASS needs evidence: a complete recording, traffic, ids that can be compared, and a hit by each fault.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::matching::Matching;
@@ -76,24 +77,27 @@ fn has_closed_connection(at: Duration, traffic: &Traffic) -> bool {
     let producing = traffic
         .batches
         .iter()
-        .map(|batch| (batch.connection, batch.sent));
+        .map(|batch| (batch.client, batch.connection, batch.sent));
     let mut uses = producing.chain(
         traffic
             .fetches
             .iter()
-            .map(|fetch| (fetch.connection, fetch.at)),
+            .map(|fetch| (fetch.client, fetch.connection, fetch.at)),
     );
     let last_kill = traffic
         .faults
         .iter()
         .rfind(|period| period.began < at && matches!(period.fault, Fault::Application(_)));
-    // A connection that has survived a kill is not the command's.
-    let older = uses
-        .clone()
-        .filter(|(_, used)| last_kill.is_some_and(|kill| *used < kill.began));
-    let older = older.map(|(connection, _)| connection).max();
-    uses.any(|(connection, _)| {
-        Some(connection) > older
+    // A client whose connection has survived a kill is not the command, even if it has newer connections.
+    let survivors = uses.clone().filter(|(_, connection, used)| {
+        last_kill.is_some_and(|kill| {
+            *used < kill.began
+                && traffic.closed.get(connection) > Some(&kill.began.saturating_add(CLOSE_WINDOW))
+        })
+    });
+    let survivors: BTreeSet<_> = survivors.map(|(client, ..)| client).collect();
+    uses.any(|(client, connection, _)| {
+        !survivors.contains(&client)
             && traffic
                 .closed
                 .get(&connection)

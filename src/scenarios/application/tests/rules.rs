@@ -176,8 +176,10 @@ fn killing_the_application_counts_as_a_fault_only_if_a_kafka_connection_closes()
     killed().finds(&[NoFault]);
     killed()
         .after(5)
+        .acked("b")
+        .last(|batch| batch.connection = 1)
         .fault(APP_KILL)
-        .with(|run| run.traffic.closed = [(0, run.traffic.now)].into())
+        .with(|run| run.traffic.closed = [(0, run.traffic.now), (1, run.traffic.now)].into())
         .finds(&[NoFault]);
     killed()
         .with(|run| run.traffic.closed = [(0, run.traffic.now)].into())

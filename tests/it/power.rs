@@ -2,7 +2,7 @@
 //! file names may be undone.
 //!
 //! Invariants: no replica loses an acked record, and no node reports a damaged log. With the
-//! feature `planted-bugs`, a second test skips a sync and expects a failure.
+//! feature `planted-bugs`, two more tests skip a sync and expect a failure.
 
 use std::fs;
 use std::time::Duration;
@@ -21,8 +21,8 @@ const AROUND: Duration = Duration::from_millis(80);
 const LATER_MS: u64 = 40;
 
 /// A cluster whose nodes record in a ledger file which data was synced.
-async fn with_ledgers(faults: &str) -> Cluster {
-    let cluster = Cluster::up(Data::Kept).await;
+async fn with_ledgers(faults: &str, settings: &[&str]) -> Cluster {
+    let cluster = Cluster::up_with(Data::Kept, settings).await;
     let dirs = data_dirs(&cluster).await;
     cluster.down().await;
     for dir in dirs {
@@ -76,7 +76,7 @@ async fn a_hundred_power_cuts_lose_no_acked_record() {
 }
 
 async fn assert_no_loss(cuts: u64) {
-    let cluster = with_ledgers("").await;
+    let cluster = with_ledgers("", &[]).await;
     let seed = rand::random();
     print_line(&format!("seed of the power losses: {seed}"));
     let orders = lose_power(&cluster, seed, cuts).await;
@@ -92,26 +92,32 @@ fn damaged_log(cluster: &Cluster) -> Option<String> {
         .map(String::from)
 }
 
-/// Proves that the power loss test fails if the code skips a sync. A node detects a hole in its log, and may then
-/// never become ready. A lost tail shows only in the records.
+/// Proves that the check of the records can fail.
 #[cfg(feature = "planted-bugs")]
 #[tokio::test]
-async fn a_skipped_sync_damages_a_log_or_loses_acked_records() {
+async fn a_skipped_sync_before_the_ack_loses_acked_records() {
     use chronik_dev::model::Invariant;
 
-    let cluster = with_ledgers("forget wal\n").await;
+    let cluster = with_ledgers("", &["bug=ack-before-sync"]).await;
+    let report = lose_power(&cluster, 1, 1).await.check().await;
+    let is_lost = report
+        .violations()
+        .any(|violation| violation.invariant == Invariant::AckedIsDurable);
+    assert!(is_lost, "{report:#?}");
+}
+
+/// Proves that the check of the node logs can fail. A node with a hole in its log may never become ready.
+#[cfg(feature = "planted-bugs")]
+#[tokio::test]
+async fn a_skipped_sync_of_the_write_ahead_log_is_reported_as_damage() {
+    let cluster = with_ledgers("forget wal\n", &[]).await;
     let damage = async {
         let mut polls = tokio::time::interval(AROUND);
         while damaged_log(&cluster).is_none() {
             polls.tick().await;
         }
     };
-    let loss = async {
-        let report = lose_power(&cluster, 1, CUTS / 10).await.check().await;
-        let is_lost = report
-            .violations()
-            .any(|violation| violation.invariant == Invariant::AckedIsDurable);
-        assert!(is_lost, "{report:#?}");
-    };
-    futures::future::select(Box::pin(damage), Box::pin(loss)).await;
+    let cuts = lose_power(&cluster, 1, CUTS / 10);
+    futures::future::select(Box::pin(damage), Box::pin(cuts)).await;
+    assert!(damaged_log(&cluster).is_some());
 }

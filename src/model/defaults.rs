@@ -73,6 +73,9 @@ pub const PING_EVERY: Duration = Duration::from_millis(50);
 /// A peer counts as down after this time without a ping, or later on a busy machine. This is twenty
 /// times the p99.9 latency of a ping on a loaded machine.
 pub const DEAD_AFTER: Duration = Duration::from_millis(250);
+/// Metadata responses list a failed broker for this long, as with Kafka's `broker.session.timeout.ms`. If a group
+/// coordinator vanishes from them before librdkafka has found the next one, its transactions hang (librdkafka #5511).
+pub const FAILED_BROKER_LISTED_FOR: Duration = Duration::from_secs(9);
 /// Interval of a node's periodic work, such as announcing its leaderships again. A follower leaves
 /// the ISR if it still lacks a committed entry after one to two intervals.
 pub const TICK_EVERY: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use chronik_dev::model::NodeId;
+use chronik_dev::model::{NodeId, defaults};
 use chronik_dev::scenarios::workload::LoadProfile;
 use serde::Deserialize;
 
@@ -247,4 +247,20 @@ async fn a_restarted_follower_learns_what_is_committed_in_idle_partitions() {
         },
     )
     .await;
+}
+
+#[tokio::test]
+async fn metadata_lists_a_killed_broker_for_the_session_timeout_of_kafka() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let before_kill = Instant::now();
+    cluster.run("kill 3").await;
+    until("the killed broker is no longer listed", async || {
+        let brokers = cluster.view(NODES[0]).await?.brokers;
+        (brokers.len() == 2)
+            .then_some(())
+            .ok_or(format!("{brokers:?}"))
+    })
+    .await;
+    // The time counts from the last ping, shortly before the kill.
+    assert!(before_kill.elapsed() > defaults::FAILED_BROKER_LISTED_FOR / 2);
 }

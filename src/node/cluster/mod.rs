@@ -35,7 +35,7 @@ use super::partition::{NodeContext, Partition};
 use super::planted_bugs;
 use super::raft::{GroupEvents, RaftGroups};
 use super::storage::Storage;
-use crate::model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters};
+use crate::model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters, defaults};
 
 pub use alter_topics::NewPartitions;
 pub use changes::{CreateMode, too_many_partitions};
@@ -167,13 +167,23 @@ impl Cluster {
             || planted_bugs::leads_alone()
     }
 
-    /// The brokers in Metadata responses, in order: all that are not known to be down.
+    /// The nodes that have failed within the last [`defaults::FAILED_BROKER_LISTED_FOR`].
+    pub fn recently_failed_nodes(&self) -> Vec<NodeId> {
+        let table = self.context.peers.borrow();
+        let failed = table.peers.iter().filter(|(_, peer)| {
+            peer.failed_at
+                .is_some_and(|at| at.elapsed() < defaults::FAILED_BROKER_LISTED_FOR)
+        });
+        failed.map(|(node, _)| *node).collect()
+    }
+
+    /// The brokers to report as up, in order: all that are not known to be down.
     pub fn advertised_nodes(&self) -> Vec<NodeId> {
         let nodes = self.spec().node_ids().into_iter();
         nodes.filter(|node| self.is_advertised(*node)).collect()
     }
 
-    /// Whether a broker is listed in Metadata responses. If this node reaches no majority, it
+    /// Whether a broker is reported as up. If this node reaches no majority, it
     /// cannot tell which brokers are down and lists all of them, so that its clients can switch to
     /// another broker.
     fn is_advertised(&self, node: NodeId) -> bool {

@@ -189,6 +189,7 @@ mod tests {
         let peer = PeerState {
             linked: true,
             alive: true,
+            failed_at: None,
             boot: Some(BootId(9)),
             receives_from: [NodeId(1)].into(),
             reaches: [NodeId(1)].into(),

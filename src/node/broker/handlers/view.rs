@@ -19,6 +19,7 @@ pub struct ClusterView<'a> {
     pub spec: &'a NodeSpec,
     pub image: Arc<MetadataImage>,
     live: Vec<NodeId>,
+    recently_failed: Vec<NodeId>,
     controller: Option<NodeId>,
     leadership: Box<dyn Fn(GroupId) -> Leadership + Send + 'a>,
 }
@@ -45,12 +46,16 @@ pub struct LeaderView {
 impl<'a> ClusterView<'a> {
     /// The metadata, brokers and leaders that this node currently advertises to clients.
     pub fn of(cluster: &'a Cluster) -> Self {
-        Self::new(
+        let view = Self::new(
             cluster.spec(),
             cluster.image(),
             (cluster.advertised_nodes(), cluster.advertised_controller()),
             Box::new(|group| cluster.advertised_leadership(group)),
-        )
+        );
+        Self {
+            recently_failed: cluster.recently_failed_nodes(),
+            ..view
+        }
     }
 
     /// Builds a view from its parts. `live` lists the nodes that are not known to be down, and `leadership` looks up
@@ -65,16 +70,18 @@ impl<'a> ClusterView<'a> {
             spec,
             image,
             live,
+            recently_failed: Vec::new(),
             controller,
             leadership,
         }
     }
 
-    /// The brokers that are not known to be down.
+    /// The brokers to list in responses, in order: those that are up or have only just failed.
     pub fn brokers(&self) -> Vec<Endpoint> {
-        self.live
-            .iter()
-            .filter_map(|node| self.endpoint(*node))
+        let nodes = self.spec.node_ids().into_iter();
+        nodes
+            .filter(|node| self.is_live(*node) || self.recently_failed.contains(node))
+            .filter_map(|node| self.endpoint(node))
             .collect()
     }
 

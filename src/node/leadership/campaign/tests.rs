@@ -10,6 +10,7 @@ fn peer(alive: bool, reaches: &[u64]) -> PeerState {
     PeerState {
         linked: alive,
         alive,
+        failed_at: None,
         boot: Some(BootId(1)),
         receives_from: reaches.clone(),
         reaches,

@@ -39,6 +39,8 @@ pub struct PeerState {
     pub linked: bool,
     /// False once the detector has marked the peer as down; true at the start.
     pub alive: bool,
+    /// For a peer that is down without having announced a shutdown: the time of its last ping.
+    pub failed_at: Option<Instant>,
     /// `None` before the peer's first HELLO.
     pub boot: Option<BootId>,
     /// The nodes whose pings the peer receives, as of its last ping; includes the peer itself.
@@ -324,6 +326,9 @@ impl Peer {
         PeerState {
             linked,
             alive: self.is_alive(),
+            failed_at: self
+                .last_ping_at
+                .filter(|_| !self.is_alive() && !self.leaving),
             boot: self.boot,
             receives_from: self.receives_from.clone(),
             reaches: self.reaches.clone(),

@@ -318,7 +318,7 @@ impl CrashTest<'_> {
     }
 
     /// Kills the leader of a partition that the service has written to, or else of one that it reads. It spares the
-    /// group coordinators if it can, because librdkafka sometimes stalls after their failover, whatever the service does.
+    /// group coordinators if it can, because librdkafka can hang after their outage in any service (its issue 5511).
     async fn kill_leader(&mut self) -> Result<RoundStatus> {
         let coordinators = self.coordinators().await?;
         let leaders = self.used_leaders().await?.into_iter();

@@ -33,7 +33,8 @@ pub struct TransactionalProducer {
     pub identity: ProducerIdentity,
 }
 
-/// An InitProducerId request, which fences earlier producers with this transactional id.
+/// Builds an InitProducerId request, which fences earlier producers with the transactional id `id`. `timeout` is the
+/// transaction timeout.
 pub fn init_request(id: &TransactionalId, timeout: Duration) -> InitProducerIdRequest {
     InitProducerIdRequest::default()
         .with_transactional_id(Some(id.clone()))
@@ -56,7 +57,8 @@ impl TransactionalProducer {
             .with_v3_and_below_topics(vec![topic])
     }
 
-    /// Builds the request that adds a group's offsets to the transaction. Only for the protocol before KIP-890.
+    /// Builds the request that adds a consumer group's offsets to this producer's transaction. Only for the protocol
+    /// before KIP-890.
     pub fn add_group(&self, group: &str) -> AddOffsetsToTxnRequest {
         AddOffsetsToTxnRequest::default()
             .with_transactional_id(self.id.clone())

@@ -122,7 +122,7 @@ impl GroupId {
         bytes
     }
 
-    /// Reverses [`GroupId::to_bytes`]; `None` if the length is wrong.
+    /// Decodes a Raft group id that [`GroupId::to_bytes`] encoded. `None` unless `bytes` has exactly `Self::LEN` bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; Self::LEN] = bytes.try_into().ok()?;
         let topic = Uuid::from_slice(&bytes[..16]).ok()?;

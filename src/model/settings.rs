@@ -220,13 +220,13 @@ impl Settings {
         }
     }
 
-    /// How long the offsets of a group without members are kept (KIP-211).
+    /// How long a consumer group's committed offsets are kept once it has no members (KIP-211).
     pub fn offsets_retention(&self) -> Duration {
         let key = "offsets.retention.minutes";
         Duration::from_mins(self.number(key, defaults::OFFSETS_RETENTION_MINUTES))
     }
 
-    /// Time between two checks for expired offsets, in ms.
+    /// Time between two checks for expired consumer group offsets, in ms.
     pub fn offsets_check_ms(&self) -> u64 {
         let key = "offsets.retention.check.interval.ms";
         self.number(key, defaults::OFFSETS_CHECK_MS)
@@ -252,8 +252,8 @@ impl Settings {
         self.flag("search.default", false)
     }
 
-    /// How long the first rebalance of a group waits for more members, in ms. The default is 0, so
-    /// that consumers start at once.
+    /// How long the first rebalance of a consumer group waits for more members, in ms. The default is 0, so that
+    /// consumers start at once.
     pub fn initial_rebalance_delay_ms(&self) -> u64 {
         self.number("group.initial.rebalance.delay.ms", 0)
     }

@@ -33,7 +33,8 @@ impl Voters {
         Self::new(nodes, vec![nodes.to_vec()])
     }
 
-    /// The voters of all configurations, each once, with the preferred leader first.
+    /// Returns each Raft voter once, with the preferred leader first. During a membership change, this includes both
+    /// the old and the new voters.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> {
         self.all.iter().copied()
     }

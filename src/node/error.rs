@@ -10,7 +10,8 @@ pub struct FatalError {
 }
 
 impl FatalError {
-    /// An error that makes the node exit with [`NodeExit::Precondition`] and the message `what`.
+    /// Creates the error for something that the node needs but cannot use, such as a port or its data directory. The
+    /// node exits with [`NodeExit::Precondition`] and the message `what`.
     pub fn precondition(what: String) -> Self {
         Self {
             exit: NodeExit::Precondition,

@@ -28,7 +28,8 @@ struct FailingWork {
 pub struct Retry(Option<u64>);
 
 impl Retry {
-    /// Records a failed attempt. `what` is a verb phrase for the status message, such as "compact the log".
+    /// Records that an operation on the Raft group `group` failed with the error `why`, so that the node's status can
+    /// report it. `what` names the operation as a verb phrase, such as "compact the log".
     pub fn record_failure(&mut self, what: &'static str, group: GroupId, why: impl Display) {
         let id = *self
             .0
@@ -75,7 +76,8 @@ fn failing() -> MutexGuard<'static, BTreeMap<u64, FailingWork>> {
     FAILING.lock().expect("no holder panics")
 }
 
-/// The operations that have been failing for at least [`SHOWN_AFTER`], for the `status` command.
+/// Lists this node's operations that have been failing for at least [`SHOWN_AFTER`], for the `status` command. `node`
+/// is this node's id, and `name_of` returns the display name of a Raft group.
 pub fn lasting(node: NodeId, name_of: impl Fn(GroupId) -> String) -> Vec<LastingRetry> {
     let failing = failing();
     let lasting = failing

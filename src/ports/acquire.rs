@@ -33,8 +33,8 @@ pub struct AcquiredPorts {
     pub moved_by: u16,
 }
 
-/// Finds and leases the ports of a new cluster. `policy` selects the base ports to try. Fails if the port plan is
-/// invalid, or if each attempt finds a port in use.
+/// Finds and leases the ports of a new cluster. `policy` selects the base ports to try. Fails if the node count or a
+/// port is out of range, two services would share a port, or each attempt finds a port in use.
 pub fn acquire(
     locks: &PortLocks,
     nodes: usize,

@@ -104,10 +104,10 @@ impl PortLease {
     }
 }
 
-/// Leases all ports of a plan, or none.
+/// Reserves all ports of `plan`, or none of them. Never substitutes other ports.
 ///
-/// The plan is never changed. If a port is taken, the error names the port, its service, its node
-/// and the process that uses it.
+/// Fails if a port cannot be locked or bound. If it is taken, the error names the port, its service, its node and the
+/// process that uses it.
 pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError> {
     let available = families();
     let reserved = wanted(&plan).map(|wanted| reserve_port(locks, wanted, available));

@@ -146,8 +146,8 @@ pub fn reserve(port: u16, family: Family) -> io::Result<Socket> {
     }
 }
 
-/// Reserves a port for a relay, and returns its number. With port 0 the kernel chooses. Fails if the port is
-/// taken or the address is not local.
+/// Reserves a port for a relay. Returns the socket that holds the port, and the port number. With port 0 the kernel
+/// chooses. Fails if the port is taken or the address is not local.
 pub fn reserve_address(ip: Ipv4Addr, port: u16) -> Result<(Socket, u16), BindError> {
     let address = SocketAddr::from((ip, port));
     let reserve = || {

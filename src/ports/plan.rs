@@ -133,8 +133,8 @@ pub fn plan(nodes: usize, base: u16, layout: &PortLayout) -> Result<PortPlan, Pl
     twice.map_or(Ok(plan), |(_, port)| Err(PlanError::Twice(port)))
 }
 
-/// The highest base port with which a plan of this many nodes stays below [`PORT_CEILING`]. Fails unless
-/// `nodes` is in `1..=MAX_NODES`.
+/// Returns the highest base port that a cluster of `nodes` nodes can use. All its ports must stay below
+/// [`PORT_CEILING`]. Fails unless `nodes` is in `1..=MAX_NODES`.
 pub fn highest_base(nodes: usize) -> Result<u16, PlanError> {
     let count = u16::try_from(nodes)
         .ok()

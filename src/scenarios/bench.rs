@@ -108,8 +108,8 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// Prepares a benchmark: measures the disk's sync latency, and creates a topic and a producer. Fails if either
-    /// cannot be created.
+    /// Prepares a benchmark: measures the disk's sync latency, and creates a topic and a producer. Fails if the topic
+    /// or the producer cannot be created.
     pub async fn prepare(plan: BenchPlan) -> Result<Self, BenchError> {
         let load_average = crate::platform::load_average();
         let sync_times = measure_disk(plan.disk.clone()).await;
@@ -142,8 +142,8 @@ impl Bench {
         })
     }
 
-    /// Runs the benchmark: produces the planned records and returns the measurements. Fails if the warm-up fails, or
-    /// the producer rejects a record.
+    /// Runs the benchmark: produces the planned records and returns the measurements. Calls `progress` with interim
+    /// results. Fails if the warm-up fails, or the producer rejects a record.
     ///
     /// If the future is dropped early, only [`Bench::clean_up`] may be called afterward.
     pub async fn run(

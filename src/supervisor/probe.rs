@@ -50,7 +50,8 @@ pub async fn brokers(
     .await;
 }
 
-/// Requests `/health/ready` from a node until it returns 200.
+/// Polls a node's `/health/ready` until it returns 200. Reports failures and the final success to `events`, tagged with
+/// `process_id`.
 pub async fn health(
     process_id: NodeProcessId,
     ports: NodePorts,

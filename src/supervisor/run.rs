@@ -71,8 +71,11 @@ where
     })
 }
 
-/// The async part of [`supervise`]: runs a cluster until it is stopped. Fails if the signal handlers, the
-/// directory, the ports or the relays cannot be set up, or an ephemeral directory cannot be removed.
+/// The async part of [`supervise`]: runs a cluster until it is stopped. `launcher` completes when the process that
+/// launched the supervisor is gone.
+///
+/// Fails if the signal handlers, the directory, the ports or the relays cannot be set up, or an ephemeral directory
+/// cannot be removed.
 pub async fn run(
     user_dirs: &UserDirs,
     spawner: Spawner,

@@ -72,7 +72,8 @@ struct LossArgs {
     accept_loss: bool,
 }
 
-/// Injects a disk fault. Fails if the cluster is not running, or the fault is refused.
+/// Runs the `disk` command, which simulates a full, lost or damaged disk on the selected nodes. Fails if the cluster is
+/// not running, or the supervisor cannot inject the fault.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     match &args.what {
         DiskCommand::Fill { target, lasting } => inject(

@@ -128,8 +128,8 @@ pub fn kill(printer: &Printer, args: &KillArgs) -> CommandResult {
     run_timed(printer, kill_action(args.signal)?, &args.timed)
 }
 
-/// Runs `kill`, `stop` or `pause`. Fails if the cluster is not running, or the supervisor cannot apply the
-/// action.
+/// Runs the `kill`, `stop` or `pause` command on the selected nodes, for a limited time if `args` has a duration. Fails
+/// if the cluster is not running, or the supervisor cannot apply the action.
 pub fn run_timed(printer: &Printer, action: NodeAction, args: &TimedArgs) -> CommandResult {
     act(printer, action, (&args.cluster, &args.select, args.lasting))
 }
@@ -166,7 +166,7 @@ fn act(
     })
 }
 
-/// Describes the result of an action in one line.
+/// Describes the result of an action on nodes in one line, such as `killed node-2 in 1.5 ms`.
 pub fn text(action: NodeAction, acted: &ActionResult) -> String {
     if acted.nodes.is_empty() {
         return format!("nothing to {action}");

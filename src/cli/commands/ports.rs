@@ -32,7 +32,8 @@ struct Row {
     holder: Option<PortHolder>,
 }
 
-/// Lists ports and the processes that hold them. Fails if the clusters cannot be looked up.
+/// Runs the `ports` command, which lists the clusters' ports and the processes that hold them. Fails if the stored
+/// clusters cannot be listed, or the requested cluster does not exist.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let rows = rows(args)?;
     let mut table = Table::new(&["CLUSTER", "NODE", "SERVICE", "PORT", "STATE", "HOLDER"]);

@@ -74,7 +74,7 @@ pub struct VerdictArgs {
 }
 
 impl VerdictArgs {
-    /// Whether any verdict option is set.
+    /// Whether the user passed any of `--strict`, `--settle`, `--report`, `--expect` and `--allow`.
     pub fn are_given(&self) -> bool {
         self.strict
             || self.settle.is_some()
@@ -104,8 +104,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     Ok(outcome(printer, &report, args.verdict.report.as_deref()))
 }
 
-/// Checks the recorded client traffic. Fails if the cluster is not running or records no traffic, or its
-/// topics cannot be read.
+/// Checks the recorded client traffic for problems in the user's application, and returns the report. Fails if the
+/// cluster is not running or records no traffic, or its topics cannot be read.
 pub async fn check(
     cluster: &Cluster,
     options: &VerdictOptions,
@@ -257,7 +257,8 @@ pub fn verify(printer: &Printer, path: &Path) -> CommandResult {
     Ok(outcome(printer, &ApplicationReport::new(recording), None))
 }
 
-/// Returns `report`, or `chronik-report` if a report would overwrite a file of the user there.
+/// Returns the default directory for the report of the `verdict` command. It is `report`, or `chronik-report` if
+/// writing to `report` would overwrite one of the user's files.
 pub fn default_directory() -> &'static Path {
     let directory = Path::new("report");
     let page = std::fs::read_to_string(directory.join(PAGE));

@@ -96,8 +96,9 @@ impl Cluster {
         )
     }
 
-    /// Injects a fault for `lasting`, or until it is healed, and returns its description. Fails if the cluster
-    /// is not running, or the fault is invalid, lacks its precondition or has no effect.
+    /// Injects `fault` and returns a description of it to print. The fault ends after `lasting` or, if that is `None`,
+    /// when it is healed. Fails if the cluster is not running, the fault cannot be applied to the cluster in its
+    /// current state, or it has no effect.
     pub async fn inject(&self, fault: Fault, lasting: Option<Duration>) -> CommandResult {
         let handle = self.connect().await?;
         let InjectedFault { id, proof, .. } = handle.inject(fault.clone(), lasting).await?;
@@ -138,8 +139,9 @@ impl Cluster {
             .hint("chronik-dev up -d --cluster OTHER starts a cluster that has it"))
     }
 
-    /// The selected nodes, by default all. The cluster must be running if the selector depends on the current
-    /// leader, as `leader` and `follower` do. Fails if the selector cannot be resolved.
+    /// Returns the nodes that `select` names, or all nodes if it is `None`. Fails if a named node does not exist or too
+    /// few nodes qualify. Selectors such as `leader` and `follower` also fail if the cluster is not running or the
+    /// leader is unknown.
     pub async fn nodes(
         &self,
         spec: &ClusterSpec,

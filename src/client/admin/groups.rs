@@ -20,7 +20,8 @@ pub struct GroupOffset {
 }
 
 impl Admin {
-    /// Returns the member ids of a group. Fails if this broker is not its coordinator.
+    /// Returns the member ids of the consumer group `group`. Fails if no valid response arrives or the broker returns
+    /// an error code, as it does if it is not the group's coordinator.
     pub async fn member_ids(&self, group: &str) -> Result<Vec<String>, CallError> {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
         let described = self.only(self.call(request).await?.groups)?;
@@ -44,7 +45,8 @@ impl Admin {
         self.check(code, None)
     }
 
-    /// All committed offsets, without those of open transactions.
+    /// Returns all committed offsets of a consumer group, without those pending in open transactions. Fails if no valid
+    /// response arrives or the broker returns an error code for the group.
     pub async fn group_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, CallError> {
         let request = OffsetFetchRequest::default()
             .with_group_id(group_id(group))
@@ -61,7 +63,8 @@ impl Admin {
         Ok(offsets.filter(|found| found.offset >= 0).collect())
     }
 
-    /// Deletes a committed offset (KIP-496). Fails if a member subscribes to its topic.
+    /// Deletes a consumer group's committed offset for the partition that `of` names (KIP-496). Fails if no valid
+    /// response arrives or the broker returns an error code, as it does while a member subscribes to that topic.
     pub async fn delete_offset(&self, group: &str, of: &GroupOffset) -> Result<(), CallError> {
         let partition = OffsetDeleteRequestPartition::default().with_partition_index(of.partition);
         let topic = OffsetDeleteRequestTopic::default()

@@ -98,10 +98,10 @@ impl Admin {
         self.connection.addr()
     }
 
-    /// Returns the cluster as this broker sees it. `None` asks for all topics, `Some(&[])` for
-    /// none.
+    /// Requests this broker's view of the cluster, without creating any topic. For `topics`, `None` asks for all and
+    /// `Some(&[])` for none.
     ///
-    /// Never creates a topic. The view contains the errors of single topics and partitions.
+    /// Fails if no valid response arrives. Errors of single topics and partitions are part of the view.
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<ClusterView, CallError> {
         let topics = topics.map(|names| names.iter().copied().map(named).collect());
         let request = MetadataRequest::default()
@@ -111,7 +111,8 @@ impl Admin {
         Ok(ClusterView::from_answer(answer).await)
     }
 
-    /// The leader of a KRaft quorum and its epoch. `None` if a controller that does not lead answers.
+    /// Returns the leader of the KRaft quorum and its epoch, or `None` if the responding controller does not lead.
+    /// Fails if DescribeQuorum gets no valid response or a top-level error code.
     pub async fn quorum_leader(&self) -> Result<Option<(NodeId, u64)>, CallError> {
         let log = TopicData::default()
             .with_topic_name(topic_name("__cluster_metadata"))
@@ -125,7 +126,8 @@ impl Admin {
         Ok(leader.zip(u64::try_from(quorum.leader_epoch).ok()))
     }
 
-    /// Gets a new producer id and epoch for an idempotent producer without a transactional id.
+    /// Gets a new producer id and epoch for an idempotent producer without a transactional id. Fails if no valid
+    /// response arrives or the broker returns an error code.
     pub async fn init_producer_id(&self) -> Result<ProducerIdentity, CallError> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(None)
@@ -140,7 +142,8 @@ impl Admin {
         })
     }
 
-    /// Creates one topic. Returns its id if the broker supports topic ids.
+    /// Creates one topic and returns its id, or `None` if the broker does not support topic ids. Fails if the request
+    /// fails or the broker rejects it, for example because the topic exists.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<Option<TopicId>, CallError> {
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic.into_request()])
@@ -150,6 +153,8 @@ impl Admin {
         Ok((!created.topic_id.is_nil()).then_some(TopicId(created.topic_id)))
     }
 
+    /// Deletes the topic `name`. Fails if the broker gives no valid response or rejects the deletion, for example
+    /// because the topic does not exist.
     pub async fn delete_topic(&self, name: &str) -> Result<(), CallError> {
         let request = DeleteTopicsRequest::default()
             .with_topic_names(vec![topic_name(name)])
@@ -158,7 +163,8 @@ impl Admin {
         self.check(deleted.error_code, deleted.error_message.as_ref())
     }
 
-    /// Sends any request and returns its response. Does not check the error codes in the response.
+    /// Sends any Kafka request and returns its response. Fails if no valid response arrives in time. Does not check the
+    /// error codes in the response.
     pub async fn call<R: Api>(&self, request: R) -> Result<R::Answer, ClientError> {
         self.connection.call(request, self.timeout).await
     }
@@ -189,8 +195,8 @@ impl Admin {
     }
 }
 
-/// Asks one broker for its view of the cluster, on a new connection. Fails if the broker is unreachable or
-/// sends no valid response within `timeout`.
+/// Requests the metadata of `topics` from the broker at `addr`, on a new connection. `None` requests all topics. Fails
+/// if the broker is unreachable or sends no valid response within `timeout`.
 pub async fn metadata(
     addr: SocketAddr,
     topics: Option<&[&str]>,

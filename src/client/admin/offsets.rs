@@ -91,6 +91,7 @@ impl Admin {
     }
 }
 
+/// Converts a consumer group's name to the type that Kafka requests use.
 pub fn group_id(group: &str) -> GroupId {
     GroupId(StrBytes::from_string(group.to_owned()))
 }

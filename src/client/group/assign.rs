@@ -36,7 +36,8 @@ pub fn subscription(topic: &str) -> Bytes {
     bytes.freeze()
 }
 
-/// The subscription of a cooperative member: version 1 appends the partitions that it owns (KIP-429).
+/// Encodes a consumer's subscription to `topic` for cooperative rebalancing (KIP-429). It uses version 1 of the format,
+/// which lists the partitions that the consumer owns (`owned`).
 pub fn subscription_with(topic: &str, owned: &[u32]) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(VERSION + 1);
@@ -158,8 +159,10 @@ pub fn range(
     shares
 }
 
-/// Removes the partitions `kept` from the assignments of all members except `owner`, which has not revoked them yet. In
-/// a cooperative rebalance (KIP-429), `owner` revokes them first, and a second rebalance reassigns them.
+/// Removes the partitions `kept` of `topic` from the assignments of all members except `owner`, which still holds them.
+/// `shares` maps member ids to their new assignments.
+///
+/// In a cooperative rebalance (KIP-429), `owner` revokes the partitions first, and a second rebalance reassigns them.
 pub fn withhold(
     shares: &mut BTreeMap<String, MemberAssignment>,
     owner: &str,

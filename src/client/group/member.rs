@@ -117,8 +117,9 @@ const GROUP_FULL: i16 = 81;
 const FENCED_INSTANCE: i16 = 82;
 
 impl Member {
-    /// Asks a broker for the group's coordinator and connects to it as the member `who`. Fails if either
-    /// broker is unreachable, or if FindCoordinator returns an error code.
+    /// Asks the broker at `asked` for the coordinator of the consumer group `group`, and connects to that coordinator.
+    /// Returns a member with the identity `who`, without joining the group. Fails if either broker is unreachable, or
+    /// if FindCoordinator returns an error code.
     pub async fn find(
         asked: SocketAddr,
         group: &str,
@@ -143,7 +144,8 @@ impl Member {
         &self.who
     }
 
-    /// The membership to reconnect with: the current one, or a new one if the group has removed this member.
+    /// Returns the identity with which to rejoin the consumer group after reconnecting: the current one, or a new one
+    /// if the group has removed this member.
     pub fn next_membership(&self) -> Membership {
         if self.expelled {
             self.who.renewed()
@@ -282,8 +284,8 @@ impl Member {
         }
     }
 
-    /// Commits the next offsets to read. Fails only if no valid response arrives: [`Member::settle`] checks
-    /// the error codes in the response.
+    /// Commits offsets of `topic` for this member's consumer group. `next` maps each partition to the next offset to
+    /// read. Fails only if no valid response arrives: [`Member::settle`] checks the error codes in the response.
     pub async fn commit(
         &self,
         topic: &str,

@@ -53,7 +53,8 @@ pub fn committed(
     Ok(consumed.collect())
 }
 
-/// An OffsetCommit request of a member. `next` has the next offset to read in each partition.
+/// Builds an OffsetCommit request for the member `who` of the consumer group `group`. `next` has the next offset to
+/// read in each partition of `topic`.
 pub fn commit(
     group: &str,
     who: &Membership,
@@ -78,7 +79,8 @@ pub fn commit(
         .with_topics(vec![topic])
 }
 
-/// The error code of each partition of a topic, 0 for none.
+/// Returns the error codes for `topic` in an OffsetCommit response, by partition. 0 means that the offset was
+/// committed.
 pub fn commit_codes(answer: &OffsetCommitResponse, topic: &str) -> BTreeMap<u32, i16> {
     let topics = answer
         .topics

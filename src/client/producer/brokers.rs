@@ -87,7 +87,7 @@ impl Brokers {
         }
     }
 
-    /// Records a failure of the broker at this address.
+    /// Records a failure of the broker at `addr`, so that [`Self::next_to_ask`] prefers other brokers for one second.
     pub fn suspect_addr(&mut self, addr: SocketAddr, now: Instant) {
         for (_, failed) in self.turn.iter_mut().filter(|(other, _)| *other == addr) {
             *failed = Some(now);
@@ -107,8 +107,8 @@ impl Brokers {
         }
     }
 
-    /// Marks the broker as connecting and returns its address and the new connection's number. `None` if it
-    /// is unknown, connected or already connecting.
+    /// Marks `broker` as connecting. Returns its address and a generation number that distinguishes the new connection
+    /// from earlier ones. Returns `None` if the broker is unknown, connected or already connecting.
     pub fn start_dial(&mut self, broker: NodeId) -> Option<(SocketAddr, u64)> {
         let known = self.known.get_mut(&broker)?;
         if !matches!(known.wire, BrokerLink::Down) {
@@ -129,7 +129,8 @@ impl Brokers {
         }
     }
 
-    /// Closes a connection unless a newer one has replaced it.
+    /// Closes the connection to `broker`. `generation` is the connection's number from [`Self::start_dial`]. Does
+    /// nothing if a newer connection has replaced it.
     pub fn disconnect(&mut self, broker: NodeId, generation: u64) {
         self.dialed(broker, generation, None);
     }

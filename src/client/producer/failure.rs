@@ -18,7 +18,10 @@ use crate::model::NodeId;
 type ConnectionId = (NodeId, u64);
 
 impl Producer {
-    /// Handles the response to a Produce request, or the failure of its connection.
+    /// Reports each batch of a finished Produce request as acked or failed. `landed` holds the request's response or
+    /// connection error.
+    ///
+    /// A failed batch is queued for a retry if possible, and abandoned otherwise. A failed connection is closed.
     pub fn handle_produce_result(&mut self, landed: ProduceResult) {
         let flight = (landed.broker, landed.generation);
         match landed.answer {
@@ -128,7 +131,8 @@ impl Producer {
         }
     }
 
-    /// Stores a new connection, or reports the broker as unreachable if connecting failed.
+    /// Completes an attempt to connect to the broker at `addr`; `dialed` is its result. Stores the new connection, or
+    /// reports the broker as unreachable if connecting failed.
     pub fn dialed(
         &mut self,
         (broker, generation): ConnectionId,
@@ -186,7 +190,8 @@ impl Producer {
             .push_back(ProducerEvent::GaveUp(record_range(partition, batch)));
     }
 
-    /// Records a failure of the broker at `addr` and queues an event for it.
+    /// Marks the broker at `addr` as recently failed, and queues a `ProducerEvent::Unreachable` with `error` for the
+    /// producer's caller.
     pub fn unreachable(&mut self, addr: SocketAddr, error: CallError) {
         self.brokers.suspect_addr(addr, Instant::now());
         self.events.push_back(ProducerEvent::Unreachable(error));

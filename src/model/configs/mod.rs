@@ -182,8 +182,8 @@ impl ConfigKey {
         Some(own.dynamic())
     }
 
-    /// The value for topics that do not set this config: the cluster's setting if there is one,
-    /// else the default.
+    /// Returns this config's value for topics that do not set it. Some defaults are computed from `scope`: the
+    /// cluster's settings, its node count and the replication factor.
     pub fn default_value(&self, scope: &DefaultValueInputs<'_>) -> String {
         match self.default {
             DefaultValue::Text(text) => text.to_owned(),

@@ -68,7 +68,7 @@ impl From<ExternalEngine> for EngineSource {
 impl Engine {
     pub const OWN_NAME: &'static str = "chronik";
 
-    /// The definition of an external engine; `None` for our own node.
+    /// The definition file of an external broker, such as Apache Kafka; `None` for the built-in broker.
     pub fn file(&self) -> Option<&EngineFile> {
         match self {
             Self::Own => None,
@@ -121,7 +121,8 @@ impl Engine {
         self.file().map_or(STOP_GRACE, |file| file.limits.down)
     }
 
-    /// The timeout for client requests: `own`, or an external engine's request timeout if that is longer.
+    /// Returns the timeout for client requests. `own` is the timeout for chronik-dev's own brokers. An external engine,
+    /// such as Apache Kafka, may define a longer one.
     pub fn request_timeout(&self, own: Duration) -> Duration {
         self.file().map_or(own, |file| file.limits.request.max(own))
     }

@@ -122,7 +122,8 @@ impl MemoryBudget {
         }
     }
 
-    /// Returns a permit for `bytes` in place of `permit`. `None` if too little memory is free.
+    /// Grows or shrinks the memory reservation `permit` to `bytes`. Returns `None` if too little memory is free; the
+    /// old reservation is then released too.
     pub fn resize(&self, mut permit: MemoryPermit, bytes: usize) -> Option<MemoryPermit> {
         let held = permit.kilobytes.num_permits();
         if let Some(excess) = held.checked_sub(cost(bytes) as usize) {

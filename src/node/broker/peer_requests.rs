@@ -10,8 +10,9 @@ use crate::node::link::PeerError;
 use crate::protocol::frame::{decode_request, encode_response};
 
 impl Broker {
-    /// Handles a Kafka request from another broker and returns the response; neither has a length prefix. Fails if the
-    /// request is malformed or not an inter-broker API, or if the response cannot be encoded.
+    /// Executes a transaction request from another broker, such as WriteTxnMarkers, and returns the encoded response.
+    /// Neither `frame` nor the response has a length prefix. Fails if the request is malformed or not an inter-broker
+    /// API, or if the response cannot be encoded.
     pub async fn handle_peer_request(self, frame: Bytes) -> Result<Bytes, PeerError> {
         let request = decode_request(frame).map_err(PeerError::malformed)?;
         let version = request.head.api_version;

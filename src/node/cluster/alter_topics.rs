@@ -52,8 +52,8 @@ impl Cluster {
         }
     }
 
-    /// Changes the configs of a broker, or of all brokers. Other nodes may apply the change later.
-    /// Fails if no metadata leader responds in time.
+    /// Changes the configs of `broker`, or of all brokers if it is `ALL_BROKERS`. Other nodes may apply the change
+    /// after this call returns. Fails if no metadata leader responds in time.
     pub async fn alter_broker_configs(
         &self,
         broker: NodeId,
@@ -65,8 +65,11 @@ impl Cluster {
         altered.map(drop).map_err(no_answer)
     }
 
-    /// Adds partitions to topics. Returns when every new partition has a leader that every live node knows,
-    /// or after `timeout`. A topic fails if its partitions cannot be added or have no leaders by then.
+    /// Adds partitions to topics, and waits until every live node knows their leaders. With `CreateMode::ValidateOnly`,
+    /// only checks the request.
+    ///
+    /// Returns one result per topic, in order. A topic fails if its partitions cannot be added, or have no leaders
+    /// within `timeout`.
     pub async fn create_partitions(
         &self,
         topics: Vec<NewPartitions>,

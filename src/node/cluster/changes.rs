@@ -28,10 +28,12 @@ use crate::node::raft::{ApplyResult, WriteError};
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Creates topics and returns the metadata of each, once every live node knows its partition leaders.
-    /// A topic fails if its creation is rejected, or with `RequestTimedOut` if it is not ready after `timeout`.
+    /// Creates topics and returns the metadata of each, once every live node knows its partition leaders. If `check` is
+    /// `ValidateOnly`, only validates them. A topic fails if it is rejected, for example because its name is taken, or
+    /// with `RequestTimedOut` if it is not ready after `timeout`.
     ///
-    /// If a topic of the same name was just deleted, first waits until it rejects writes. They would be lost.
+    /// If a topic of the same name was just deleted, first waits until the old topic rejects writes, which would
+    /// otherwise be lost.
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
@@ -344,7 +346,7 @@ impl ApiError {
     }
 }
 
-/// The error for a proposal to which the metadata leader did not respond in time.
+/// Builds an error with `code` whose message says that the metadata leader did not answer in time.
 pub fn no_answer(code: ResponseError) -> ApiError {
     let message = "the metadata leader did not answer in time; try again";
     ApiError::new(code, message)
@@ -373,7 +375,7 @@ pub fn too_many_partitions(requested: usize, have: usize, max: usize) -> ApiErro
     ApiError::new(ResponseError::InvalidPartitions, message)
 }
 
-/// Builds the `UnknownServerError` for a response of the metadata Raft group that does not fit the proposed command.
+/// Builds an `UnknownServerError`. Use it when a metadata change returns the wrong kind of result.
 pub fn unexpected() -> ApiError {
     let message = "unexpected response from the metadata group";
     ApiError::new(ResponseError::UnknownServerError, message)

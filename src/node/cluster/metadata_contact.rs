@@ -27,7 +27,10 @@ const HAND_OVER_AFTER_TICKS: u32 = 2;
 /// A node whose tick is this late was paused, so it cannot tell for how long it has had no contact.
 const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 
-/// Checks every second that this node is in contact with the metadata leader, until it shuts down.
+/// Checks this node's contact with the metadata leader every second, until shutdown. Without contact, the node is
+/// fenced: it rejects appends and later transfers its partition leaderships.
+///
+/// Also transfers the metadata leadership if a peer reaches more nodes than this node.
 pub async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
 }
@@ -152,8 +155,9 @@ impl Cluster {
             .is_some()
     }
 
-    /// Waits until this node has applied all committed metadata, and returns whether it has. Gets the read index
-    /// through a peer, for when the metadata leader is not directly reachable.
+    /// Waits until this node has applied all committed metadata, without contacting the metadata leader directly. A
+    /// peer fetches the Raft read index instead. Returns `false` if no reachable peer reaches the leader, or if the
+    /// request or the wait fails.
     ///
     /// A fenced node stays fenced, because the leader still cannot replicate to it.
     pub async fn confirm_metadata_through_peer(&self) -> bool {

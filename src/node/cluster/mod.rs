@@ -198,6 +198,7 @@ impl Cluster {
         peers.reaches_majority(me, &Voters::uniform(&nodes))
     }
 
+    /// Whether this node and every other node receive each other's pings.
     pub fn reaches_all_nodes(&self) -> bool {
         let peers = self.context.peers.borrow();
         peers
@@ -236,8 +237,8 @@ impl Cluster {
         self.leadership(GroupId::METADATA).leader
     }
 
-    /// The leader of a partition, as far as this node knows. This node does not count as the leader
-    /// while it reaches no majority.
+    /// Returns the leader, leader epoch and ISR of the partition `group`, as far as this node knows. This node does not
+    /// name itself as the leader while it cannot reach a majority.
     pub fn leadership(&self, group: GroupId) -> Leadership {
         let Some(info) = self.context.leaders.get(group) else {
             return Leadership {

@@ -42,9 +42,9 @@ impl ReplicaPlacer {
     }
 }
 
-/// The node that stores a third copy of a partition with two replicas: the next node after the
-/// second replica, if possible a live one. `None` if the partition does not have two replicas, or
-/// if the cluster has no third node.
+/// Picks a third Raft voter for a partition that has two `replicas`. Takes the next unused node in `nodes` after the
+/// second replica, and prefers a `live` one. `None` if the partition does not have exactly two replicas, or the cluster
+/// has no third node.
 pub fn extra_voter(nodes: &[NodeId], live: &[NodeId], replicas: &[NodeId]) -> Option<NodeId> {
     let [_, second] = replicas else { return None };
     let at = nodes.iter().position(|node| node == second).unwrap_or(0);

@@ -31,8 +31,8 @@ const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 /// the replicas elect a leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Checks every second which partitions can return to their preferred leaders, until the node shuts
-/// down.
+/// Hands the partitions that this node leads back to their preferred leaders when possible. Checks every second, until
+/// `leaving` becomes true or the node shuts down.
 pub async fn run_preferred_leaders(cluster: Cluster, leaving: watch::Receiver<bool>) {
     let mut ticks = cluster.context.ticks.clone();
     let mut returner = PartitionReturner {
@@ -120,8 +120,9 @@ impl PartitionReturner {
 }
 
 impl Cluster {
-    /// Asks the leader of a partition to hand over to the preferred leader, and waits until this node knows
-    /// that the preferred leader leads. Fails if the handover is rejected or takes longer than `timeout`.
+    /// Makes `preferred`, the preferred leader, the leader of the partition whose Raft group is `group`. Asks the
+    /// current leader to hand over, and waits until this node sees the change. Fails if the handover is rejected or
+    /// takes longer than `timeout`.
     pub async fn elect_preferred_leader(
         &self,
         group: GroupId,

@@ -170,7 +170,7 @@ impl LastReport {
 }
 
 impl Cluster {
-    /// The peers that are connected in both directions, in order.
+    /// The peers that this node is connected to in both directions, sorted by node id.
     pub fn linked(&self) -> Vec<NodeId> {
         let peers = self.context.peers.borrow();
         let linked = peers.peers.iter().filter(|(_, peer)| peer.linked);

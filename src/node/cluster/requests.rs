@@ -89,9 +89,11 @@ impl PeerCall for TopicUpdate {
     type Response = ();
 }
 
-/// Handles a peer's request and returns the encoded response. `cluster` is `None` while the node starts, and all
-/// requests fail then. Also fails if the request is malformed, cannot be forwarded, needs newer metadata, or must go to
-/// the metadata leader.
+/// Runs the remote call `method` for the node `from`, and returns the encoded response. `payload` is the encoded
+/// request.
+///
+/// `cluster` is `None` while this node starts, and all requests fail then. Also fails if the request is malformed,
+/// cannot be forwarded, needs newer metadata, or must go to the metadata leader.
 pub async fn handle_request(
     cluster: Option<Cluster>,
     from: NodeId,

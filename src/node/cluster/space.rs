@@ -54,7 +54,8 @@ pub(super) async fn hand_over_partitions(cluster: &Cluster) {
     move_partitions(&cluster.groups, &cluster.links, &unfit).await;
 }
 
-/// Whether a peer responds and can take over partitions.
+/// Asks `peer` whether it can take over the leadership of partitions. False if it does not respond in time, is
+/// recovering a replica, has stale metadata, or is low on disk space.
 pub async fn can_lead(cluster: &Cluster, peer: NodeId) -> bool {
     cluster.links.ask(peer, &CanLead, ASK_TIMEOUT).await == Ok(true)
 }

@@ -21,7 +21,7 @@ pub fn coordinator(node: NodeId, port: u16) -> Coordinator {
         .with_error_message(None)
 }
 
-/// The FindCoordinator entry for a key without a coordinator.
+/// Builds the FindCoordinator response entry that reports the error `code` instead of a coordinator's address.
 pub fn missing(code: ResponseError, message: impl Into<String>) -> Coordinator {
     Coordinator::default()
         .with_node_id(BrokerId(-1))
@@ -30,8 +30,8 @@ pub fn missing(code: ResponseError, message: impl Into<String>) -> Coordinator {
         .with_error_message(Some(StrBytes::from_string(message.into())))
 }
 
-/// Builds a FindCoordinator response. `coordinators` has one entry per key: exactly one before
-/// version [`BATCHED`].
+/// Builds a FindCoordinator response that pairs each of `keys` with the entry at the same index in `coordinators`. API
+/// versions before [`BATCHED`] must have exactly one key.
 pub fn response(
     version: i16,
     keys: Vec<StrBytes>,

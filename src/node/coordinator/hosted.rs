@@ -74,8 +74,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
         self.applied.notified().await;
     }
 
-    /// Returns the coordinator of a key, or NOT_COORDINATOR if this node has no replica of the key's
-    /// partition.
+    /// Returns the coordinator for `key`, a consumer group id or transactional id. Fails with `NotCoordinator` if this
+    /// node has no replica of the internal topic's partition for that key.
     pub fn coordinator_for(&self, key: &str) -> CoordinatorLookup<M, Partition> {
         let image = self.cluster.image();
         let topic = image.topic(self.topic.name);
@@ -91,8 +91,9 @@ impl<M: StateMachine> HostedCoordinators<M> {
         Ok(self.start(partition, replica))
     }
 
-    /// The internal topic's name and the index of the partition that stores `key`. Creates the topic if it is missing.
-    /// Fails with `CoordinatorNotAvailable` if it cannot be created.
+    /// Returns the topic name and partition index where the state of `key`, a consumer group id or transactional id, is
+    /// stored. Creates that internal topic if it is missing. Fails with `CoordinatorNotAvailable` if it cannot be
+    /// created.
     pub async fn partition_for(&self, key: &str) -> Result<(String, i32), ResponseError> {
         let topic = self.topic.get_or_create(&self.cluster).await;
         let topic = topic.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
@@ -100,8 +101,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
         Ok((topic.name.clone(), partition.cast_signed()))
     }
 
-    /// The node that coordinates a key, as far as this node knows. Fails with
-    /// `CoordinatorNotAvailable` if the internal topic is missing or the partition has no leader.
+    /// Returns the node that coordinates `key`, a consumer group id or transactional id, as far as this node knows.
+    /// Fails with `CoordinatorNotAvailable` if the internal topic is missing or the key's partition has no leader.
     pub fn leader_of(&self, key: &str) -> Result<NodeId, ResponseError> {
         let image = self.cluster.image();
         let topic = image.topic(self.topic.name);
@@ -144,8 +145,11 @@ impl<M: StateMachine> HostedCoordinators<M> {
         self.running()
     }
 
-    /// Returns one FindCoordinator entry per key: the leader of the key's partition, or an error code. Creates the
-    /// internal topic if it is missing, and waits up to [`limits::LEADER_WAIT`] for missing leaders.
+    /// Finds the coordinator of each of `keys`, which are consumer group ids or transactional ids. Returns one
+    /// FindCoordinator entry per key, with a broker or an error code.
+    ///
+    /// Creates the coordinators' internal topic if it is missing, and waits up to [`limits::LEADER_WAIT`] for missing
+    /// partition leaders.
     pub async fn find(&self, keys: &[StrBytes]) -> Vec<Coordinator> {
         let topic = match self.topic.get_or_create(&self.cluster).await {
             Ok(topic) => topic,

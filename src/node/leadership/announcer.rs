@@ -23,7 +23,7 @@ impl Announcer {
         }
     }
 
-    /// Whether this node has announced itself as the group's leader and has not stepped down since.
+    /// Whether this node has announced itself as the Raft group's leader and has not stepped down since.
     pub fn leads(&self) -> bool {
         self.last.is_some()
     }
@@ -33,7 +33,8 @@ impl Announcer {
         self.last.as_ref().map_or(&[], |last| &last.isr)
     }
 
-    /// Announces this node as the leader, if the term or the in-sync replicas have changed.
+    /// Announces to the peers that this node leads the Raft group in `term`, with the in-sync replicas `isr`. Does
+    /// nothing if the last announcement said the same.
     pub fn lead(&mut self, term: u64, isr: Vec<NodeId>) {
         let last = self.last.as_ref();
         if last.is_some_and(|last| last.term == term && last.isr == isr) {
@@ -51,7 +52,8 @@ impl Announcer {
         self.last = Some(info);
     }
 
-    /// Announces that this node no longer leads the group, if it did.
+    /// Announces to the other nodes that this node no longer leads the Raft group. Does nothing if it was not the
+    /// announced leader.
     pub fn step_down(&mut self) {
         if let Some(last) = self.last.take() {
             self.gossip.announce(LeaderInfo {
@@ -74,7 +76,10 @@ impl Announcer {
     }
 
     /// Announces this node as the metadata leader if it leads and has committed the first entry of its term. Otherwise
-    /// withdraws its announcement, if any. `noop_term` is the last term whose first entry is committed.
+    /// withdraws its announcement, if any.
+    ///
+    /// `noop_term` is the last term whose first entry is committed. The voters that are up in `peers` are announced as
+    /// in sync.
     pub fn update_metadata_leader(&mut self, noop_term: u64, peers: &PeerTable) {
         let status = self.group.status();
         if !status.leads || noop_term != status.term {

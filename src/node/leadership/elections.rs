@@ -48,7 +48,8 @@ pub struct ElectionTriggers {
     pub leader_lost: watch::Receiver<u64>,
 }
 
-/// Campaigns for the groups of this node that have lost their leaders, until the node shuts down.
+/// Starts elections in this node's Raft groups that have lost their leaders, until the node shuts down. `delay` is the
+/// setting `election.delay.ms`. It postpones elections for partitions, but not for the metadata group.
 pub async fn run_elections(
     gossip: GossipSender,
     groups: RaftGroups,

@@ -54,7 +54,7 @@ impl GossipSender {
         }
     }
 
-    /// Repeats this node's announcements to a peer that has reconnected.
+    /// Resends this node's leader announcements to `peer`, which may have missed them while it was disconnected.
     pub fn announce_all_to(&self, peer: NodeId) {
         self.send([peer], &GossipMessage::Leaders(self.leaders.own(self.boot)));
     }
@@ -86,7 +86,8 @@ pub struct GossipReceiver {
 }
 
 impl GossipReceiver {
-    /// Decodes and handles a gossip message from a peer.
+    /// Reads a gossip message from the peer `from`. Records announced leaders in the leader table, and passes reported
+    /// log ends to the election task. Logs and drops a malformed message.
     pub fn receive(&self, from: NodeId, payload: &[u8]) {
         match rmp_serde::from_slice(payload) {
             Ok(GossipMessage::Leaders(leaders)) => self.on_leaders(from, leaders),

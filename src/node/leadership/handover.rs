@@ -14,9 +14,10 @@ use crate::node::raft::{RaftGroup, RaftGroups};
 /// How many entries a follower may be behind when leadership is transferred to it.
 const MAX_LAG: u64 = 64;
 
-/// Transfers every leadership of this node at the same time, within [`defaults::HANDOVER_BUDGET`].
-/// Then waits until the new leaders have announced themselves, because they may need this node's
-/// vote until then. Skips groups in which no majority of the voters would remain.
+/// Transfers the leadership of all Raft groups that this node leads, concurrently and within
+/// [`defaults::HANDOVER_BUDGET`]. Skips Raft groups that would have no majority without this node.
+///
+/// Then waits until the new leaders have announced themselves, because they may need this node's vote until then.
 pub async fn hand_over(groups: &RaftGroups, links: &Links, leaders: &LeaderTable) {
     let led = groups
         .all()
@@ -64,8 +65,8 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
     }
 }
 
-/// Transfers the partitions that this node leads to replicas on other nodes, but not to the nodes
-/// in `unfit`. A partition without a suitable follower keeps its leader.
+/// Transfers the leadership of this node's partitions to replicas on other nodes, but not to the nodes in `unfit`. A
+/// partition without a suitable follower keeps its leader.
 pub async fn move_partitions(groups: &RaftGroups, links: &Links, unfit: &[NodeId]) {
     let led = groups.all().into_iter();
     let led = led.filter(|group| group.status().leads && !group.id().is_metadata());

@@ -24,8 +24,10 @@ pub struct InitializerReplacer {
 }
 
 impl InitializerReplacer {
-    /// Finds new partitions that got no first leader within their timeout ([`FIRST_TIMEOUT`], doubled on each retry).
-    /// For each, returns a command that makes another `live` replica initialize the Raft group, if there is one.
+    /// Returns metadata commands that retry the first election of new partitions that still have no leader. Each
+    /// command makes another replica on a `live` node initialize the Raft group.
+    ///
+    /// A partition is retried after [`FIRST_TIMEOUT`]. The timeout doubles with each retry.
     pub fn replace(
         &mut self,
         image: &MetadataImage,

@@ -63,8 +63,8 @@ pub type Leaders = HashMap<GroupId, LeaderInfo>;
 pub struct LeaderTable(watch::Sender<Leaders>);
 
 impl LeaderTable {
-    /// Records an announcement if no newer one is known. Wakes the watchers if the leader, its
-    /// process, the term or the ISR changed.
+    /// Stores `new` as the leader information of its Raft group, unless newer information is known. Notifies the
+    /// table's watchers if the leader, its boot id, the term or the ISR changed.
     pub fn record(&self, new: LeaderInfo) {
         self.0.send_if_modified(|leaders| {
             let old = leaders.get(&new.group);
@@ -80,7 +80,7 @@ impl LeaderTable {
         });
     }
 
-    /// The latest leader announcement for a group; `None` before the first.
+    /// The latest leader announcement for a Raft group; `None` before the first.
     pub fn get(&self, group: GroupId) -> Option<LeaderInfo> {
         self.0.borrow().get(&group).cloned()
     }
@@ -90,8 +90,8 @@ impl LeaderTable {
         self.0.borrow().get(&group).map_or(0, |info| info.term)
     }
 
-    /// Returns the current leader announcements that were made by the node process with the id `boot`, for resending to
-    /// peers. Includes announcements of stepping down, because a peer that missed one would wait for the old leader
+    /// Returns this node's current leader announcements, for resending to peers. `boot` is the id of this node's
+    /// process. Includes announcements of stepping down, because a peer that missed one would wait for the old leader
     /// forever.
     pub fn own(&self, boot: BootId) -> Vec<LeaderInfo> {
         let leaders = self.0.borrow();
@@ -99,7 +99,8 @@ impl LeaderTable {
         own.cloned().collect()
     }
 
-    /// Removes groups that do not exist. Late gossip may have added a deleted group again.
+    /// Forgets the leaders of the Raft groups for which `exists` returns false. This is needed because a late
+    /// announcement can add a deleted group again.
     pub fn retain(&self, exists: impl Fn(GroupId) -> bool) {
         self.0.send_if_modified(|leaders| {
             leaders.retain(|group, _| exists(*group));

@@ -19,7 +19,8 @@ pub const BATCH_BYTES: usize = 1 << 20;
 /// The approximate size of a frame without its payload: tags, ids and its entry in a queue.
 const FRAME_OVERHEAD: usize = 64;
 
-/// The method and the Raft group of a request or a one-way message. Fails if the method is unknown.
+/// Returns the RPC method that `frame` calls and the Raft group that it is addressed to. The frame must be a request or
+/// a one-way message. Fails if the method is unknown.
 pub fn target(frame: &Frame) -> Result<(PeerMethod, GroupId), &'static str> {
     let method = PeerMethod::try_from(frame.method).map_err(|_| "unknown method")?;
     let group = GroupId {
@@ -29,7 +30,8 @@ pub fn target(frame: &Frame) -> Result<(PeerMethod, GroupId), &'static str> {
     Ok((method, group))
 }
 
-/// Builds a request or a one-way message. A response has the `call` number of its request.
+/// Builds the frame of a request or a one-way message to a peer. `call` numbers the request, so that its response can
+/// be matched to it. `group` is the Raft group that the message concerns.
 pub fn message(kind: Kind, call: u64, method: PeerMethod, group: GroupId, payload: Bytes) -> Frame {
     let (topic_high, topic_low) = group.topic.0.as_u64_pair();
     Frame {

@@ -105,8 +105,8 @@ impl LocalIdentity {
         hello.encode_to_vec()
     }
 
-    /// Adds the handshake message that identifies this node to the peer `to`. The message goes into the gRPC metadata
-    /// of a request or response.
+    /// Adds a handshake message to the gRPC `metadata` of a request or response. The message identifies this node to
+    /// the peer `to`. `attempt` numbers the connection attempt, to show which of two connections is newer.
     pub fn add_hello(
         &self,
         to: NodeId,

@@ -100,8 +100,10 @@ impl Links {
         clippy::unused_async,
         reason = "it needs a runtime to run in, and says so"
     )]
-    /// Listens on the Raft port and starts connecting to all peers. Fails if the port cannot be bound
-    /// or the ping thread cannot start.
+    /// Listens on the Raft port and starts connecting to all peers. `handler` serves the peers' requests. `boot`
+    /// identifies this run of the node process, so that peers can detect a restart.
+    ///
+    /// Fails if the port cannot be bound or the ping thread cannot start.
     pub async fn start(
         spec: &NodeSpec,
         boot: BootId,
@@ -132,8 +134,9 @@ impl Links {
         })
     }
 
-    /// Sends a request to a peer and waits for the response. Fails if there is no connection, it
-    /// breaks, the peer returns an error, or `timeout` passes.
+    /// Sends a request for the Raft group `group` to the peer `to`, and returns the payload of the response. `channel`
+    /// selects which connection to use. Fails if that connection is down or breaks, the peer returns an error, or
+    /// `timeout` passes.
     pub async fn call(
         &self,
         to: NodeId,
@@ -154,7 +157,8 @@ impl Links {
             .unwrap_or(Err(LinkError::Timeout(to)))
     }
 
-    /// Sends a one-way message. Without an open connection the message is dropped.
+    /// Sends the node `to` a message about the Raft group `group`, and expects no response. Without an open connection
+    /// the message is dropped.
     pub fn send_one_way(&self, to: NodeId, method: PeerMethod, group: GroupId, payload: Bytes) {
         let link = self.state.links.get(&to);
         if let Some(stream) = link.and_then(PeerLink::control) {

@@ -99,8 +99,9 @@ impl PeerLink {
         self.bulk.send_modify(|bulk| bulk.failures += 1);
     }
 
-    /// Registers a stream that the peer opened, and closes the stream that it replaces. Returns an
-    /// error if the new stream is outdated: the same process of the peer has opened a newer one.
+    /// Registers a stream that the peer opened with the handshake `hello`, and closes the stream that it replaces.
+    /// `close` is canceled when the new stream is replaced in turn. Fails if the same peer process has already opened a
+    /// newer stream.
     pub fn replace_accepted(
         &self,
         hello: PeerHello,
@@ -120,7 +121,8 @@ impl PeerLink {
         Ok(())
     }
 
-    /// Removes a stream that the peer opened, unless a newer one has replaced it.
+    /// Forgets the incoming stream that the peer opened with the handshake `hello`. Does nothing if a newer stream has
+    /// replaced it.
     pub fn remove_accepted(&self, hello: PeerHello) {
         self.accepted(hello.channel)
             .take_if(|accepted| accepted.hello == hello);

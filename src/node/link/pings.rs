@@ -33,8 +33,8 @@ use super::state::SharedLinks;
 use super::{Channel, tuning};
 use crate::model::{BootId, NodeId};
 
-/// Starts the thread of the ping connections. It ends when `cancel` is cancelled. Fails if the thread
-/// or its runtime cannot be created.
+/// Starts a dedicated thread for pings between nodes, and returns the handle of its tokio runtime. The thread ends when
+/// `cancel` is canceled. Fails if the thread or its runtime cannot be created.
 pub fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
@@ -89,7 +89,8 @@ async fn send_until_closed(
     }
 }
 
-/// Passes the pings of a peer to the failure detector, until the connection ends.
+/// Passes the pings of a peer to the failure detector, until the connection ends. `permit` counts toward the limit on
+/// unauthenticated connections, and is released after the peer's handshake.
 pub async fn receive(state: Arc<SharedLinks>, stream: TcpStream, permit: OwnedSemaphorePermit) {
     let codec = LengthDelimitedCodec::builder()
         .max_frame_length(tuning::MAX_PING_BYTES)

@@ -53,7 +53,8 @@ impl Session {
         }
     }
 
-    /// Handles the peer's requests until the stream ends or the peer violates the protocol.
+    /// Passes each of the peer's requests to its handler and sends back the response. Runs until the stream ends or the
+    /// peer violates the protocol.
     pub async fn run(mut self, mut requests: Streaming<Batch>) {
         let reason = loop {
             let served = tokio::select! {

@@ -128,8 +128,8 @@ impl SharedLinks {
         self.ping_all(&self.detector());
     }
 
-    /// Passes an event to the failure detector and carries out its effects. Returns whether this
-    /// published a new peer table.
+    /// Reports an event about `peer` to the failure detector. Then sends pings or reconnects, if the detector asks for
+    /// it. Returns whether updated peer states were published to the rest of this node.
     pub fn apply(&self, peer: NodeId, event: PeerEvent) -> bool {
         let mut detector = self.detector();
         let effects = detector.on(peer, Instant::now(), event);

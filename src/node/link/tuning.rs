@@ -49,7 +49,7 @@ const SEND_BYTES: usize = 1 << 20;
 /// Limit for the request headers. They carry the HELLO, which needs a few hundred bytes.
 const HEADER_BYTES: u32 = 16 << 10;
 
-/// HTTP/2 settings of outgoing connections.
+/// Returns the HTTP/2 client builder for outgoing peer connections. `tasks` runs their background tasks.
 pub fn client(tasks: TaskSpawner) -> client::conn::http2::Builder<TaskSpawner> {
     let mut builder = client::conn::http2::Builder::new(tasks);
     builder

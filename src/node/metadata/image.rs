@@ -82,8 +82,8 @@ impl TopicImage {
             .max(added.map_or(0, |partition| partition.added_at))
     }
 
-    /// Returns the lowest producer id for which the topic cannot have lost batches. Lower ids were allocated before the
-    /// topic was created or before it last lost records.
+    /// Returns the first producer id that was allocated after this topic was created or last lost records. The topic
+    /// may have lost batches of producers with lower ids, but of no others.
     pub fn first_remembered_producer(&self) -> i64 {
         let losses = self
             .partitions
@@ -157,7 +157,7 @@ impl MetadataImage {
         self.recently_deleted = recent.cloned().chain(new).collect();
     }
 
-    /// The configs of a broker that were set while it runs.
+    /// Returns the configs that were set at runtime for `broker`, together with those set for all brokers.
     pub fn dynamic_configs(&self, broker: NodeId) -> DynamicConfigs<'_> {
         DynamicConfigs {
             broker: (self.broker_configs.get(&broker)).filter(|_| broker != ALL_BROKERS),
@@ -184,7 +184,7 @@ impl MetadataImage {
         self.topics.values().find(|topic| topic.id == id)
     }
 
-    /// The name of a group for users, for example `orders/0`.
+    /// The name of a Raft group for users, such as `orders/0`. Falls back to the group's id if its topic is unknown.
     pub fn name_of(&self, group: GroupId) -> String {
         match self.topic_by_id(group.topic) {
             Some(topic) => format!("{}/{}", topic.name, group.partition),

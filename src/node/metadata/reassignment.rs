@@ -63,7 +63,8 @@ impl Reassignment {
 }
 
 impl PartitionImage {
-    /// The nodes that store the partition's log, each once. The replicas come first.
+    /// Returns each node that stores the partition's log, once. The replicas that clients see come first, followed by
+    /// any extra Raft voters.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         let extra = self.reassignment.former_extra_voters.iter();
         let extra = extra.chain(&self.extra_voter);
@@ -104,7 +105,8 @@ impl PartitionImage {
         self.reassignment.original == Some(self.target())
     }
 
-    /// Starts a reassignment to `target`, or redirects the current one. `at` is the index in the metadata log.
+    /// Starts reassigning the partition to the replicas in `target`, or replaces the target of an ongoing reassignment.
+    /// `at` is the index of the metadata log entry that requests this.
     pub fn move_to(&mut self, target: &Assignment, at: u64) {
         let (original, before) = (self.original(), self.nodes().collect::<Vec<_>>());
         let moves = &mut self.reassignment;

@@ -23,8 +23,8 @@ const HIGH_WATERMARK: i64 = -1;
 
 impl Partition {
     /// Deletes the records before `offset`, or all committed records if `offset` is -1. Returns the new log start
-    /// offset once every reachable replica has stored the deletion. Followers apply the deletion within milliseconds
-    /// after that.
+    /// offset once every reachable replica has stored the deletion. `peers` shows which nodes are reachable. Followers
+    /// apply the deletion within milliseconds after they store it.
     ///
     /// Fails with `NotLeaderOrFollower` if this node is not the leader, and with `OffsetOutOfRange` if `offset` is
     /// above the high watermark.

@@ -147,7 +147,8 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Starts the replica's task on a running Raft group.
+    /// Starts the background task of this node's replica of a partition, and returns the handle for appends and reads.
+    /// `group` must already be running. `applied` provides the offsets and producer state from its state machine.
     pub fn start(
         topic: Arc<TopicImage>,
         group: Arc<RaftGroup>,
@@ -219,15 +220,15 @@ impl Partition {
         }
     }
 
-    /// Whether this replica leads and reaches a majority.
+    /// Whether this replica can accept new records: it is the leader and can reach a majority of its Raft group.
     pub fn takes_appends(&self) -> bool {
         self.appending.borrow().is_some()
     }
 
-    /// Checks with a majority that no other replica leads (Raft's ReadIndex). A leader that was cut
-    /// off or paused does not know at once that it was replaced, and that its log is too short.
+    /// Asks a majority to confirm that this replica still leads (Raft's ReadIndex). Fails with `NotLeaderOrFollower` if
+    /// it does not lead or gets no confirmation.
     ///
-    /// Errors: `NotLeaderOrFollower`.
+    /// A leader that was cut off or paused does not know at once that it was replaced, and that its log is too short.
     pub async fn confirm_leader(&self) -> Result<(), ResponseError> {
         if planted_bugs::trusts_own_leadership() && self.leading.borrow().is_some() {
             return Ok(());
@@ -390,8 +391,8 @@ impl Partition {
         self.group.log().epoch_at(offset)
     }
 
-    /// Finds the first record below an offset whose timestamp is at least `timestamp`. Blocks while
-    /// it reads files. `None` if there is no such record. Fails if the log cannot be read.
+    /// Finds the first record whose timestamp is at least `timestamp`, among the offsets less than `below`. Blocks
+    /// while it reads files. `None` if there is no such record. Fails if the log cannot be read.
     pub fn find_timestamp(
         &self,
         timestamp: i64,

@@ -100,7 +100,8 @@ impl Replica {
         self.appending.subscribe()
     }
 
-    /// Proposes batches, tracks leadership and runs periodic work, until the Raft group shuts down.
+    /// Runs this partition replica until its Raft group shuts down. While the replica leads, `proposer` appends the
+    /// producers' batches to the Raft log. Also tracks leader changes and runs periodic work.
     pub async fn run(mut self, mut proposer: Proposer) {
         let mut status = self.group.watch_status();
         let mut peers = self.context.peers.clone();

@@ -39,8 +39,8 @@ mod disabled {
         false
     }
 
-    /// Whether a disk quota is set that activates the deliberate bug `ack-when-full`. Always false in this build, which
-    /// has no deliberate bugs.
+    /// Always false, because this build has no deliberate bugs. Builds with them check here for a disk quota, which
+    /// triggers the bug `ack-when-full`.
     pub const fn has_quota() -> bool {
         false
     }
@@ -475,8 +475,8 @@ impl OffsetPredictor {
         self.bases.pop_front()
     }
 
-    /// Makes the next predicted base offset start from the log end again. Injected bugs that ack records before the
-    /// commit need these predictions for their Produce responses.
+    /// Forgets earlier predictions, so that the next predicted base offset is the log end. Only deliberate bugs predict
+    /// offsets, in order to ack records before they are committed.
     pub fn reset(&mut self) {
         self.next = 0;
     }

@@ -26,7 +26,7 @@ impl ElectionStats {
         self.candidacies.load(Ordering::Relaxed)
     }
 
-    /// Number of times that this node became the leader of a group.
+    /// Number of times that this node became the leader of a Raft group.
     pub fn won(&self) -> u64 {
         self.won.load(Ordering::Relaxed)
     }

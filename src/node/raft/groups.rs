@@ -24,7 +24,7 @@ impl RaftGroups {
         });
     }
 
-    /// Removes a group, which the caller then shuts down. `None` if it does not run on this node.
+    /// Removes and returns a Raft group, which the caller then shuts down. `None` if it does not run on this node.
     pub fn remove(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
         let mut group = None;
         self.0.send_modify(|groups| group = groups.remove(&id));
@@ -36,8 +36,11 @@ impl RaftGroups {
         self.0.borrow().get(&id).cloned()
     }
 
-    /// Waits until the group runs on this node, with the id `member` if one is given. `None` after `timeout`. Nodes
-    /// start a new partition a few milliseconds apart, so the first vote request may arrive before the group exists.
+    /// Waits until the Raft group `id` runs on this node, and returns it. If `member` is given, the local replica must
+    /// have that member id. Returns `None` after `timeout`.
+    ///
+    /// Nodes start a new partition a few milliseconds apart, so the first vote request may arrive before the group
+    /// exists.
     pub async fn wait(
         &self,
         id: GroupId,
@@ -59,7 +62,7 @@ impl RaftGroups {
         self.0.borrow().values().cloned().collect()
     }
 
-    /// Returns a receiver that is notified when a group is added or removed.
+    /// Returns a receiver that is notified when a Raft group is added to or removed from this node.
     pub fn watch(&self) -> watch::Receiver<Groups> {
         self.0.subscribe()
     }

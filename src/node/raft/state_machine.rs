@@ -54,7 +54,9 @@ pub struct GroupStateMachine {
 }
 
 impl GroupStateMachine {
-    /// Restores the state machine from the newest snapshot, if any. Fails if it cannot be read or decoded.
+    /// Creates a Raft group's state machine, and restores it from the newest snapshot of `log`, if any. Retention later
+    /// sets `next_snapshot` to the position at which it needs a snapshot. Fails if the newest snapshot cannot be read
+    /// or decoded.
     pub fn open(
         log: GroupLog,
         applier: Box<dyn Applier>,

@@ -57,7 +57,8 @@ const NO_LEASE: u64 = 10 * 365 * 24 * 3_600_000;
 /// timeout is only for peers that hang.
 pub const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The openraft settings of every group, with its own elections, heartbeats and automatic snapshots turned off.
+/// The openraft settings that all Raft groups use. They turn off openraft's automatic elections, heartbeats and
+/// snapshots.
 pub fn raft_config() -> Arc<Config> {
     let config = Config {
         // openraft's timers are off. `election_timeout_min` limits how long a leadership transfer

@@ -19,9 +19,9 @@ const MAX_RECORDS: usize = 10_000;
 /// caller sends another request for the rest.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Reads the records at `wanted.offsets`, in that order. Skips deleted records and offsets at or after `below`. Stops
-/// once the documents exceed `MAX_BYTES`. Fails on more than `MAX_RECORDS` offsets, an invalid highlight pattern or an
-/// unreadable log.
+/// Reads the records at `wanted.offsets` as search documents, in that order. Skips deleted records, records of
+/// `aborted` transactions, and offsets at or after `below`. Stops once the documents exceed `MAX_BYTES`. Fails on more
+/// than `MAX_RECORDS` offsets, a highlight pattern that does not compile, or an unreadable log.
 pub fn fetch(
     log: &GroupLog,
     aborted: &AbortedTransactions,

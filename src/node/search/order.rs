@@ -34,7 +34,7 @@ pub fn merged(found: Vec<(usize, Vec<Hit>)>, query: &SearchQuery) -> Vec<ShardHi
     all
 }
 
-/// Removes the hits that are not among the best `query.top` hits of all these partitions together.
+/// Keeps only the best `query.top` search hits across all partitions in `found`, and removes the rest.
 pub fn trim(mut found: Vec<&mut PartitionHits>, query: &SearchQuery) {
     let hits = found.iter_mut().enumerate();
     let hits = hits.map(|(shard, found)| (shard, std::mem::take(&mut found.hits)));

@@ -78,7 +78,8 @@ impl Drop for SearchPool {
     }
 }
 
-/// Waits for a permit. Fails at `until`, or if the semaphore is closed.
+/// Waits for a permit of the semaphore `from`. Fails if none is free by the deadline `until`, or if the semaphore is
+/// closed.
 pub async fn acquire(
     from: &Arc<Semaphore>,
     until: Instant,

@@ -34,7 +34,8 @@ pub struct BatchSpan {
     pub header: BatchHeader,
 }
 
-/// Sets the base offset and leader epoch in the batches of an entry that starts at `next_offset`.
+/// Sets the base offset and leader epoch of each batch in a Raft entry's `payload`. Offsets start at `next_offset`, and
+/// the epoch is the term of `at`. `group` is only for error messages.
 ///
 /// Fails if a batch is malformed, or if the term or the record count overflows. Also fails if the leader has already
 /// set a different offset or epoch, which means that the logs have diverged.

@@ -37,8 +37,8 @@ pub struct StorageThreads {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// Opens the storage in `dir` and starts its threads. Also returns the damaged logs. Fails on an I/O error
-/// during recovery, or if a thread cannot be started.
+/// Opens the storage in `dir` and starts its threads. Also returns the logs that recovery found damaged. `faults` holds
+/// the disk faults that a test injects. Fails on an I/O error during recovery, or if a thread cannot be started.
 pub fn start(
     dir: &Path,
     options: StorageOptions,

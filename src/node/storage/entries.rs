@@ -35,7 +35,8 @@ pub struct SegmentRange {
     pub members: BTreeMap<u64, Bytes>,
 }
 
-/// Returns the first entries of `range` that are in memory: at most `max_bytes`, but at least one.
+/// Returns log entries of the index `range` from the in-memory cache of the log `visible`. Stops at the first entry
+/// that is not cached. Returns at most `max_bytes` of payload, unless the first entry alone is larger.
 pub fn from_tail(visible: &VisibleLog, range: Range<u64>, max_bytes: usize) -> ConsecutiveEntries {
     let mut chunk = (Vec::new(), Vec::new());
     let mut bytes = 0;
@@ -56,8 +57,8 @@ pub fn from_tail(visible: &VisibleLog, range: Range<u64>, max_bytes: usize) -> C
     }
 }
 
-/// Finds the segment with the first entry of `range`. `None` if that entry is in memory or does not
-/// exist.
+/// Finds the segment file from which to read the first Raft entry of the index range `range`. `visible` is the log's
+/// current state. Returns `None` if that entry is still in memory or does not exist, or if the range is empty.
 pub fn on_disk(visible: &VisibleLog, range: &Range<u64>) -> Option<SegmentRange> {
     let segment = *visible.view.segment_of(range.start)?;
     let in_memory = visible.tail.first().unwrap_or(u64::MAX);
@@ -145,6 +146,7 @@ fn member(row: &IndexRow, members: &BTreeMap<u64, Bytes>) -> io::Result<Bytes> {
     })
 }
 
+/// The size of a Raft entry's payload in bytes; 0 for a blank entry.
 pub fn payload_len(payload: &Payload) -> usize {
     match payload {
         Payload::Blank => 0,
@@ -174,18 +176,18 @@ impl BatchCollector {
         }
     }
 
-    /// Leaves out the batches that end before an offset.
+    /// Moves the start of the requested range to `offset`. From now on, batches that end before it are not collected.
     pub fn skip_to(&mut self, offset: i64) {
         self.offsets.start = offset;
     }
 
-    /// Number of bytes that still fit into the read.
+    /// How many more bytes can be collected before the size limit of this read is reached.
     pub fn left(&self) -> usize {
         self.max_bytes.saturating_sub(self.taken)
     }
 
     /// Collects the record batches of `chunk` that lie in the requested offset range, up to the read's byte limit.
-    /// Fails on a malformed batch.
+    /// Fails on a malformed batch; `group` names the log in that error.
     pub fn take(&mut self, group: GroupId, chunk: ConsecutiveEntries) -> io::Result<()> {
         for piece in chunk.data() {
             let mut part: Option<Range<usize>> = None;
@@ -212,7 +214,7 @@ impl BatchCollector {
         Ok(())
     }
 
-    /// Returns the selected batches in one piece. Copies them only if there are several pieces.
+    /// Returns the collected record batches as one buffer. Copies them only if they are spread over several buffers.
     pub fn joined(mut self) -> Bytes {
         if self.pieces.len() <= 1 {
             return self.pieces.pop().unwrap_or_default();

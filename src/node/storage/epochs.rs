@@ -24,7 +24,8 @@ pub struct EpochStart {
 pub struct EpochTable(pub Vec<EpochStart>);
 
 impl EpochTable {
-    /// Records the start of a new term at `offset`, if the entry `at` begins one.
+    /// Updates the table for the Raft entry that was appended at position `at`. If the entry is the first of its term,
+    /// records that the term starts at the Kafka offset `offset`.
     pub fn append(&mut self, at: LogPosition, offset: i64) {
         if self.0.last().is_none_or(|last| last.term != at.term) {
             self.0.push(EpochStart {
@@ -54,7 +55,9 @@ impl EpochTable {
         self.append(at, next_offset);
     }
 
-    /// The latest epoch at or below `epoch` and its end offset; (-1, -1) for a future epoch.
+    /// Returns the latest leader epoch at or below `epoch`, and the offset at which it ends. The current epoch ends at
+    /// `log_end`, and no epoch ends before `log_start`. Returns (-1, -1) if `epoch` is negative or in the future, or
+    /// the table is empty.
     pub fn end_of(&self, epoch: i32, log_start: i64, log_end: i64) -> (i32, i64) {
         const UNKNOWN: (i32, i64) = (-1, -1);
         let (Some(latest), Ok(wanted)) = (self.0.last(), u64::try_from(epoch)) else {

@@ -59,7 +59,7 @@ pub struct VisibleLog {
     removed: bool,
 }
 
-/// The directory of a group's log, relative to the storage directory.
+/// The directory of a Raft group's log, relative to the storage directory.
 pub fn directory(id: GroupId) -> String {
     format!("groups/{id}")
 }
@@ -149,14 +149,14 @@ impl GroupLog {
         self.shared().queue.wait_for_capacity().await;
     }
 
-    /// Appends entries that continue the log without a gap.
+    /// Appends Raft entries, which must continue the log without a gap. Calls `done` once they are synced.
     ///
-    /// In a log of records, every batch gets its base offset and the entry's term as its leader
-    /// epoch. A batch with a leader epoch other than -1 already got both values from a leader. If
-    /// they differ from the values expected here, the logs have diverged (`InvalidData`).
+    /// In a log of records, every batch gets its base offset and the entry's term as its leader epoch. A batch with a
+    /// leader epoch other than -1 already got both values from a leader. If they differ from the values expected here,
+    /// the logs have diverged (`InvalidData`).
     ///
-    /// On an error nothing was appended, and `done` is not called. This call never waits: callers
-    /// await [`GroupLog::wait_for_capacity`] first, and a full queue is an error (`StorageFull`).
+    /// On an error nothing was appended, and `done` is not called. This call never waits: callers await
+    /// [`GroupLog::wait_for_capacity`] first, and a full queue is an error (`StorageFull`).
     pub fn append(&self, entries: Vec<LogEntry>, done: OnSynced) -> io::Result<()> {
         let shared = self.shared();
         shared.queue.check_capacity()?;
@@ -204,8 +204,8 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Saves the commit position. It is written with the log's next change or the next checkpoint. Fails if
-    /// the storage has stopped.
+    /// Stores the position of the last committed Raft entry. It reaches the disk with the log's next change or the next
+    /// checkpoint. Fails if the storage has stopped.
     pub fn save_committed(&self, committed: Option<LogPosition>) -> io::Result<()> {
         let mut visible = self.inner.lock();
         visible.commit_unrecorded |= visible.view.committed != committed;
@@ -392,11 +392,10 @@ impl LogInner {
             .expect("no thread panics while it holds a log")
     }
 
-    /// Returns the Raft commit position to store in a checkpoint. `group_seq` is the sequence number of this log's last
-    /// WAL record that was written to segments.
+    /// Returns the Raft commit position to store in a checkpoint. Returns `None` if nothing is committed, or if the
+    /// segment files lag behind the WAL. Lagging files may hold an outdated entry at that position.
     ///
-    /// Returns `None` if the log has newer WAL records, because one of them may replace the entry that the segments
-    /// hold at the commit position.
+    /// `group_seq` is the sequence number of this log's last WAL record that reached the segment files.
     pub fn committed_at(&self, group_seq: u64) -> Option<LogPosition> {
         let visible = self.lock();
         (visible.view.committed).filter(|_| visible.group_seq == group_seq)

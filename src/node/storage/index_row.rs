@@ -68,7 +68,8 @@ impl IndexRow {
             .saturating_add(self.kind.data_len(u64::from(self.length)))
     }
 
-    /// Appends the encoded row to `into`. Its checksum is valid only for this group.
+    /// Appends the encoded row to `into`. The checksum also covers `group`, so the row is valid only in that Raft
+    /// group's log.
     pub fn encode(&self, group: GroupId, into: &mut Vec<u8>) {
         let start = into.len();
         into.extend(self.at.index.to_le_bytes());
@@ -86,7 +87,8 @@ impl IndexRow {
         into.extend(crc.to_le_bytes());
     }
 
-    /// Decodes a row. `None` if the bytes are not a valid row of this group.
+    /// Decodes a row of a segment's index file. `None` if the row is truncated, has an unknown entry kind, or fails its
+    /// checksum. The checksum covers `group`, so a row of another Raft group is rejected too.
     pub fn decode(group: GroupId, bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..ROW)?;
         let stored = u32::from_le_bytes(bytes[CRC_AT..].try_into().ok()?);

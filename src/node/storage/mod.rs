@@ -216,7 +216,7 @@ pub struct GroupLog {
 }
 
 impl GroupLog {
-    /// Whether both handles refer to the same log. A group that is removed and created again has a different log.
+    /// Whether both handles refer to the same log. A Raft group that is removed and created again has a different log.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)
     }
@@ -270,7 +270,7 @@ impl Storage {
         self.shared().groups().keys().copied().collect()
     }
 
-    /// Removes a group and its files. Fails if the storage has stopped.
+    /// Removes the log of the Raft group `id`, including its files. Fails if the storage has stopped.
     pub fn remove_group(&self, id: GroupId) -> Result<(), StorageError> {
         GroupLog::remove(self, id)
             .map_err(|source| storage_error(format!("cannot remove the log of {id}"), source))
@@ -300,7 +300,7 @@ impl Storage {
         }
     }
 
-    /// Which writes the remaining disk space still allows.
+    /// Returns how full the disk is, as a level that determines whether the node still accepts records.
     pub fn space(&self) -> SpaceLevel {
         self.shared().disk.capacity.space()
     }

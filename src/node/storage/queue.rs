@@ -108,8 +108,8 @@ impl WriteQueue {
         Ok(())
     }
 
-    /// Queues an operation. Operations take effect in the order of the calls. Fails if the storage has
-    /// stopped.
+    /// Queues an operation for the writer thread. Operations take effect in the order of the calls. `urgency` decides
+    /// whether `op` is written at once or with the next urgent operation. Fails if the storage has stopped.
     pub fn push(&self, op: WriteOp, urgency: Urgency) -> io::Result<()> {
         let mut inner = self.inner();
         inner.check()?;

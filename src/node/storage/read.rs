@@ -147,8 +147,8 @@ impl GroupLog {
         visible.view.all_segments().map(|one| one.bytes).sum()
     }
 
-    /// The latest epoch at or below `epoch` and its end offset, as in Kafka's LeaderEpochFileCache. (-1, -1) for a
-    /// negative or future epoch.
+    /// Finds the latest leader epoch at or below `epoch`, and returns (that epoch, its end offset), like Kafka's
+    /// `LeaderEpochFileCache`. Returns (-1, -1) for a negative or future epoch.
     pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         let visible = self.inner.lock();
         let (view, log_start) = (&visible.view, visible.log_start());

@@ -87,8 +87,9 @@ impl GroupLog {
 
     /// The position up to which the log may be purged; `None` if nothing may be purged.
     ///
-    /// A segment may be purged if it exceeds a limit, or if clients and followers no longer need it. It must also be
-    /// sealed and committed. The position is always the end of a segment that has a snapshot.
+    /// A segment may be purged if it exceeds one of the `limits`, or if clients and followers no longer need it. It
+    /// must also be sealed, and end at or before the Raft commit index `committed`. The position is always the end of a
+    /// segment that has a snapshot.
     pub fn retention_point(&self, limits: RetentionLimits, committed: u64) -> Option<LogPosition> {
         let visible = self.inner.lock();
         let view = &visible.view;
@@ -143,7 +144,7 @@ impl GroupLog {
         }
     }
 
-    /// Allows retention to purge the Raft entries before `offset` that compaction has replaced. They are kept until
+    /// Lets retention purge the Raft entries before `offset`, as far as they are already compacted. They are kept until
     /// this call, so that a lagging follower can catch up without copying all compacted segments.
     pub fn release_compacted(&self, offset: i64) {
         let mut visible = self.inner.lock();

@@ -27,16 +27,17 @@ pub fn replace(disk: &Arc<Disk>, path: &str, bytes: &[u8]) -> io::Result<()> {
     disk.replace(&copy_name(path), bytes)
 }
 
-/// Deletes both copies of a file, if they exist. Fails if a file cannot be deleted.
+/// Deletes the file at `path` and its backup `<path>.copy`, if they exist. Fails if either cannot be deleted.
 pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
     disk.remove(path)?;
     disk.remove(&copy_name(path))
 }
 
-/// Reads the first valid copy of a file and restores the other copy from it.
+/// Reads a file that has a backup copy, and returns the first copy that `decode` accepts. Restores the other copy from
+/// it.
 ///
-/// Returns `None` if there is no copy. If all copies are damaged, returns the error of the first one. An I/O
-/// error means that the disk failed.
+/// Returns `None` if neither copy exists, and `Some(Err(_))` with the first damage if no copy is valid. An I/O error
+/// means that the disk failed.
 pub fn load<T>(
     disk: &Arc<Disk>,
     path: &str,

@@ -50,14 +50,15 @@ impl SegmentFileCache {
         Ok(file)
     }
 
-    /// Creates an empty file and caches its handle. Fails as [`Disk::create`] does.
+    /// Creates an empty file, or empties an existing one, and caches its handle. Fails if the parent directory is
+    /// missing, or on an I/O error.
     pub fn create(&self, path: &str) -> io::Result<Arc<DiskFile>> {
         let file = Arc::new(self.disk.create(path)?);
         self.open().insert(path, &file);
         Ok(file)
     }
 
-    /// Closes a file that will be deleted.
+    /// Drops the cached handle of the file at `path`, if there is one. Call this before deleting the file.
     pub fn forget(&self, path: &str) {
         self.open().files.remove(path);
     }
@@ -93,8 +94,9 @@ impl SegmentFileCache {
         (index..).zip(bytes.chunks(ROW)).map(decode).collect()
     }
 
-    /// Reads the payloads of consecutive entries in one segment, and checks their checksums. Fails if the
-    /// file cannot be read, a row points past its end, or a checksum is wrong.
+    /// Reads the payloads of consecutive log entries from the file of `segment` in `directory`. `rows` gives each
+    /// entry's position and checksum. Fails if the file cannot be read, a row points past the segment's end, or a
+    /// checksum is wrong.
     pub fn data(&self, directory: &str, segment: &Segment, rows: &[IndexRow]) -> io::Result<Bytes> {
         let (Some(first), Some(last)) = (rows.first(), rows.last()) else {
             return Ok(Bytes::new());

@@ -84,8 +84,10 @@ impl SegmentWriter {
         }
     }
 
-    /// Writes records that all belong to one group, in the order of the write-ahead log. Fails if a change is
-    /// invalid for the log, or a segment cannot be written.
+    /// Writes the changes in write-ahead log `records` to a Raft group's segments. The records must be in order, and
+    /// all belong to that group.
+    ///
+    /// Fails if a segment cannot be written, or if a change does not fit the log, such as an entry that skips an index.
     pub fn apply(&mut self, records: &[WrittenRecord<'_>]) -> io::Result<()> {
         // Consecutive entries of one segment are written together, even if there is a new commit
         // position between them.
@@ -197,8 +199,9 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Syncs everything written so far, writes a checkpoint, and deletes obsolete files. Replay will start at
-    /// `wal_position`. Fails if a file cannot be written, synced or deleted.
+    /// Syncs everything written so far, writes a checkpoint, and deletes obsolete files. Keeps files that the open logs
+    /// in `live` still use. After a restart, WAL replay starts at `wal_position`. Fails if a file cannot be written,
+    /// synced or deleted.
     pub fn checkpoint(&mut self, wal_position: WalPosition, live: &LiveLogs) -> io::Result<()> {
         for (id, written) in &mut self.groups {
             written.sync(&self.disk, &self.file_cache, &directory(*id))?;

@@ -60,8 +60,8 @@ impl SnapshotFiles {
         }
     }
 
-    /// Finds the snapshots of a group. Renames damaged ones and returns their errors. An I/O error means that
-    /// the disk failed.
+    /// Finds the snapshot files of a Raft group. Returns the intact snapshots, and an error message for each damaged
+    /// one. Damaged files are renamed. Fails if the directory or a file cannot be read.
     pub fn find(disk: &Arc<Disk>, group: GroupId) -> io::Result<(Self, Vec<String>)> {
         let snapshots = Self::new(disk, group);
         let mut damaged = Vec::new();
@@ -93,7 +93,8 @@ impl SnapshotFiles {
         Ok(name.map(|name| format!("{}/{name} is a damaged snapshot", self.directory)))
     }
 
-    /// Stores a snapshot. It is durable on return. Fails if a file cannot be written or synced.
+    /// Stores `state` as the Raft snapshot that covers the log up to position `at`. The snapshot is durable on return.
+    /// Fails if a file cannot be written or synced.
     pub fn save(&self, at: LogPosition, state: &[u8]) -> io::Result<()> {
         let mut body = Vec::with_capacity(state.len() + 16);
         body.extend(at.index.to_le_bytes());

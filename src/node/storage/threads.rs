@@ -134,7 +134,8 @@ impl Flusher {
         self
     }
 
-    /// Writes synced batches to segments until the writer thread stops.
+    /// Writes log changes to the segment files until the WAL writer thread stops. `stored` delivers the changes once
+    /// they are synced to the WAL. An I/O error stops the storage.
     pub fn run(mut self, stored: &Receiver<SyncedBatch>) {
         if let Err(error) = self.take_all(stored) {
             self.shared.queue.fail(&error);

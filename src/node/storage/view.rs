@@ -98,8 +98,8 @@ impl LogView {
         vec![(data, rows), copies]
     }
 
-    /// The index of the next entry. `None` if the log is new or was truncated completely: any index
-    /// is then valid.
+    /// The Raft index that the next appended entry must have. `None` if the log is new or was truncated completely: any
+    /// index is then valid.
     pub fn next_index(&self) -> Option<u64> {
         self.last.map(|last| last.index + 1)
     }
@@ -115,7 +115,7 @@ impl LogView {
             .then_some(first)
     }
 
-    /// Whether the next entry starts a new segment.
+    /// Whether the next appended entry starts a new segment. `segment_bytes` is the size at which a segment is full.
     pub fn opens_segment(&self, segment_bytes: u64) -> bool {
         let full = |segment: &Segment| segment.bytes >= segment_bytes;
         self.must_open || self.segments.last().is_none_or(full)
@@ -130,7 +130,8 @@ impl LogView {
         (index <= segment.last.index).then_some(segment)
     }
 
-    /// Whether `index` is the last entry of a segment that accepts no more entries.
+    /// Whether `index` is the last entry of a segment that accepts no more entries. `segment_bytes` is the size at
+    /// which a segment is full.
     pub fn ends_sealed_segment(&self, index: u64, segment_bytes: u64) -> bool {
         let ends_here = self
             .segment_of(index)
@@ -139,11 +140,11 @@ impl LogView {
         ends_here && (!at_the_end || self.opens_segment(segment_bytes))
     }
 
-    /// Applies a change and returns the segments that it removed. Fails if the log's state does not
-    /// allow the change, for example if an entry leaves a gap.
+    /// Updates the log's in-memory state with `change`, such as an append, a vote or a truncation. Returns the segments
+    /// that are no longer part of the log. Fails if the change does not fit the log, for example an entry that leaves a
+    /// gap.
     ///
-    /// For an entry, [`LogView::append`] makes the same change and returns the entry's position in
-    /// the segment.
+    /// To get an appended entry's position in its segment, use [`LogView::append`] instead.
     pub fn apply(&mut self, change: &LogChange) -> Result<Vec<Segment>, InvalidChange> {
         match change {
             LogChange::Create(kind) => self.kind = Some(*kind),

@@ -232,8 +232,10 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes a batch, syncs it if needed, and returns the position after it. Fails if the write, the sync or
-    /// the creation of the next file fails.
+    /// Appends `records` to the write-ahead log as one batch, counts the write in `stats`, and returns the position
+    /// after the batch. Syncs if the sync mode requires it or the batch contains a Raft vote.
+    ///
+    /// Fails if the write, the sync or the creation of the next file fails.
     pub fn write(
         &mut self,
         records: &[&WalRecord],

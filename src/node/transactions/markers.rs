@@ -34,8 +34,9 @@ const OUTCOME: i32 = 1000;
 type Partitions = BTreeSet<(String, i32)>;
 type MarkerResult = Result<(), ResponseError>;
 
-/// Writes a transaction's markers and completes it. Retries each step until it succeeds or another
-/// node becomes the coordinator.
+/// Ends a transaction by writing its commit or abort marker to each partition in `pending`. Then marks the transaction
+/// as complete in its coordinator, `shard`. Retries each step until it succeeds or another node becomes the
+/// coordinator.
 pub async fn end_transaction(
     cluster: Cluster,
     shard: LocalCoordinator<TransactionTable>,
@@ -175,7 +176,7 @@ fn request(marker: Marker, partitions: &Partitions) -> WriteTxnMarkersRequest {
     WriteTxnMarkersRequest::default().with_markers(vec![marker])
 }
 
-/// Reads a marker that a coordinator or an admin tool has sent.
+/// Converts an entry of a WriteTxnMarkers request into the commit or abort marker that it asks for.
 pub fn requested_marker(request: &WritableTxnMarker) -> Marker {
     let outcome = request.unknown_tagged_fields.get(&OUTCOME);
     Marker {

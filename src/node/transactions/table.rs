@@ -77,7 +77,8 @@ impl TransactionTable {
         self.epoch
     }
 
-    /// Handles InitProducerId. Creates the transactional id if it is new.
+    /// Handles InitProducerId: assigns a producer id and epoch to the transactional id `id`, which is created if it is
+    /// new. An open transaction is aborted first. Log writes and responses are queued in `effects`.
     pub fn init(
         &mut self,
         id: &str,
@@ -98,8 +99,9 @@ impl TransactionTable {
         });
     }
 
-    /// Handles EndTxn for the transactional id `id`. If the transaction's state changes, queues a write to the
-    /// transaction log in `effects`. Otherwise queues the response there.
+    /// Starts to commit or abort the transaction of the transactional id `id`, as `ending` specifies (EndTxn). If the
+    /// transaction's state changes, queues a write to the transaction log in `effects`. Otherwise queues the response
+    /// to `request` there.
     pub fn end(&mut self, id: &str, ending: &Ending, request: RequestId, effects: &mut Effects) {
         let now_ms = effects.now.wall_ms;
         self.change(id, request, effects, |transaction| {
@@ -107,10 +109,11 @@ impl TransactionTable {
         });
     }
 
-    /// Handles a request that may change the state of the transactional id `id`. `step` computes the change, which is
-    /// then queued in `effects` to be stored.
+    /// Calls `step` to compute the next state of the transactional id `id`, and queues that state in `effects` to be
+    /// written to the log.
     ///
-    /// The response is queued at once if the id is unknown, `step` fails, or nothing changes.
+    /// The response to `request` waits for the write. It is queued at once if the id is unknown, `step` fails, or
+    /// nothing changes.
     pub fn change(
         &mut self,
         id: &str,
@@ -191,8 +194,10 @@ impl TransactionTable {
         pending.collect()
     }
 
-    /// Completes the transaction after its markers are written. A repeated or late call does not affect the next
-    /// transaction of the same transactional id.
+    /// Marks the transaction `ended` as complete, once its commit or abort markers are written. Queues the resulting
+    /// log write, or the response to `request`, in `effects`.
+    ///
+    /// A repeated or late call does not affect the next transaction of the same transactional id.
     pub fn complete(&mut self, ended: &PendingMarkers, request: RequestId, effects: &mut Effects) {
         if let Some(outdated) = self.by_id.get(&ended.id)
             && ended.marker.outcome == Some(outdated.offset)

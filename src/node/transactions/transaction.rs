@@ -126,8 +126,9 @@ impl Transaction {
         }
     }
 
-    /// Handles InitProducerId for this transactional id. A transaction that the previous producer left open is aborted
-    /// first. Fails if the producer is fenced, or while a state change, commit or abort is in progress.
+    /// Returns the state change to store for an InitProducerId request, normally a new producer epoch. If the previous
+    /// producer left a transaction open, the change aborts that first. Fails if the producer is fenced, or while
+    /// another state change, commit or abort is in progress.
     pub fn init(&self, init: &Initialization, now_ms: i64) -> Result<Step, ResponseError> {
         if self.is_changing {
             return Err(ResponseError::ConcurrentTransactions);
@@ -231,8 +232,10 @@ impl Transaction {
         change
     }
 
-    /// Adds partitions to the transaction. The first ones open it. Fails if the producer id or epoch
-    /// is wrong, or while the transaction is changing or ending.
+    /// Returns the state change that adds `partitions` to the transaction, and opens the transaction if necessary.
+    /// Returns `Step::Done` if the open transaction already has them all.
+    ///
+    /// Fails if the producer id or epoch is wrong, another change is being stored, or the transaction is ending.
     pub fn add(
         &self,
         producer: Producer,
@@ -316,8 +319,11 @@ impl Transaction {
             && self.stored.partitions.iter().any(has_later_loss)
     }
 
-    /// Commits or aborts the transaction. Fails if the producer id or epoch is wrong, another change
-    /// is in progress, or the state does not allow this result.
+    /// Returns the state change that begins to commit or abort the transaction, as `ending` requests. Returns
+    /// `Step::Done` for a retry of a completed request.
+    ///
+    /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. A KIP-890
+    /// producer may abort without an open transaction.
     pub fn end(&self, ending: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
         self.check_settled()?;
         let is_repeated = self.check_ending(ending)?;
@@ -400,7 +406,8 @@ impl Transaction {
         }
     }
 
-    /// Returns the change to `CompleteCommit` or `CompleteAbort`, to be stored after all markers are written.
+    /// Returns the state change that marks this transaction as finished (`CompleteCommit` or `CompleteAbort`). Store it
+    /// after all commit or abort markers are written.
     pub fn complete(&self, now_ms: i64) -> Change {
         let next = next_producer(&self.stored);
         let value = TransactionValue {
@@ -423,8 +430,8 @@ impl Transaction {
         }
     }
 
-    /// The Unix time in ms at which the open transaction times out. Without an open transaction, the time at which
-    /// the transactional id expires. `None` in `PrepareCommit` and `PrepareAbort`.
+    /// The Unix time in ms at which the open transaction times out. Without an open transaction, the time at which the
+    /// transactional id expires. `None` while a commit or abort is in progress.
     pub fn expires_at(&self) -> Option<i64> {
         match self.stored.state {
             TransactionState::Ongoing => {

@@ -18,7 +18,8 @@ pub fn open(capacity: usize) -> BytesMut {
     frame
 }
 
-/// Fills in the length field of a frame from [`open`]. Fails if the length does not fit an `i32`.
+/// Finishes a frame that [`open`] started: fills in its length prefix and returns the bytes to send. Fails if the
+/// length does not fit an `i32`.
 pub fn close(mut frame: BytesMut) -> Result<Bytes, FrameError> {
     let length = i32::try_from(frame.len() - LENGTH_LEN)
         .map_err(|error| FrameError::Encode(Box::new(error)))?;

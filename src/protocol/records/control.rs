@@ -41,7 +41,7 @@ impl Marker {
     /// begun other transactions since, so such a marker only counts where that outcome is still missing.
     pub const RESTORED: i32 = -1;
 
-    /// Builds the control batch; `timestamp` is in ms.
+    /// Builds the control batch that commits or aborts a transaction in a partition's log. `timestamp` is in ms.
     pub fn build(&self, timestamp: i64) -> Bytes {
         let mut key = BytesMut::with_capacity(4);
         key.put_i16(VERSION);

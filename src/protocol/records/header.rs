@@ -49,7 +49,7 @@ impl Compression {
         }
     }
 
-    /// The codec's bits in the attributes of a batch.
+    /// Returns the bits that select this codec in the `attributes` field of a record batch.
     pub fn attributes(self) -> i16 {
         self as i16
     }

@@ -175,8 +175,8 @@ pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
     Ok(found)
 }
 
-/// The header of a complete batch, and its records, which may be compressed. Fails if the batch is truncated,
-/// or if its header or record count is invalid.
+/// Splits a record batch into its parsed header and the bytes of its records, which may be compressed. Fails if the
+/// batch is truncated, the header cannot be parsed, or the record count is negative or above `MAX_RECORDS`.
 pub fn open(batch: &[u8]) -> Result<(BatchHeader, &[u8]), RecordError> {
     let header = BatchHeader::parse(batch)?;
     let packed = batch
@@ -199,7 +199,8 @@ fn end(rest: &[u8]) -> Result<(), RecordError> {
     }
 }
 
-/// The absolute offset of a record. Fails if it is outside the batch or overflows.
+/// Returns the offset of the record `raw` in its partition: the batch's base offset plus the record's offset delta.
+/// Fails if the offset is outside the batch's range or overflows.
 pub fn offset(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordError> {
     if !(0..=header.last_offset_delta).contains(&raw.offset_delta) {
         return Err(RecordError::Invalid(

@@ -78,7 +78,7 @@ impl<'a> RawHeaders<'a> {
         Ok(Some((key, take_nullable(&mut self.bytes)?)))
     }
 
-    /// Reads all headers, only to validate them. Fails as [`Self::next`] does.
+    /// Reads all record headers, only to validate them. Fails on a malformed header or trailing bytes.
     pub fn check(mut self) -> Result<(), RecordError> {
         while self.next()?.is_some() {}
         Ok(())

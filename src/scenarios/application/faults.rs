@@ -92,8 +92,8 @@ pub struct FaultDriver<'a> {
 }
 
 impl FaultDriver<'_> {
-    /// Injects faults until the user's command has ended, then heals all. Fails if a fault cannot be injected
-    /// or healed.
+    /// Injects `faults` repeatedly until the user's command has ended, then heals all faults. `seed` determines the
+    /// random choices. Fails if a fault cannot be injected or healed.
     pub async fn run(&self, faults: &[ApplicationFault], seed: u64) -> Result<(), ControlError> {
         let injected = self.repeat(faults, seed).await;
         if injected.is_ok() {

@@ -21,6 +21,8 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// Creates a finding with the default severity of `kind`. `subject` names what it is about: a client id, a rule or
+    /// the whole run.
     pub fn new(kind: FindingKind, subject: &str, message: impl Into<String>) -> Self {
         Self {
             severity: kind.severity(),
@@ -32,6 +34,7 @@ impl Finding {
         }
     }
 
+    /// Appends `detail` to the finding's list of details.
     #[must_use]
     pub fn detail(mut self, detail: impl Into<String>) -> Self {
         self.details.push(detail.into());

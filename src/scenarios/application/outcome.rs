@@ -81,6 +81,8 @@ impl StoredBatch {
 }
 
 impl PartitionLog {
+    /// Creates an empty log for the batches read from one partition. `sides` are the inputs and outputs of the user's
+    /// rules that refer to its topic.
     pub fn new(sides: impl Iterator<Item = Side>) -> Self {
         Self {
             sides: sides.collect(),
@@ -143,6 +145,7 @@ impl PartitionLog {
         }
     }
 
+    /// The partition's batches, without those of open or aborted transactions.
     pub fn committed(&self) -> impl Iterator<Item = &StoredBatch> {
         self.batches
             .iter()

@@ -152,6 +152,7 @@ impl fmt::Display for Round {
 }
 
 impl RoundStatus {
+    /// Whether this crash test round counts as passed, failed or unknown. A round that does not apply counts as passed.
     pub fn conclusion(&self) -> Conclusion {
         match self {
             Self::Passed | Self::NotApplicable(_) => Conclusion::Pass,
@@ -174,6 +175,7 @@ impl RoundStatus {
         }
     }
 
+    /// Why the crash test round did not pass; empty if it passed.
     pub fn reason(&self) -> &str {
         match self {
             Self::Passed => "",
@@ -186,7 +188,8 @@ impl RoundStatus {
 }
 
 impl CrashTestResult {
-    /// Withdraws the pass of `kill-before-produce`: there is a gap between commit and output, and no kill has met it.
+    /// Changes the round `kill-before-produce` from passed to missed. Call this if the application committed offsets
+    /// before it wrote their output. The round then passed only because no kill fell between those two steps.
     pub fn note_early_commit(&mut self) {
         for result in &mut self.rounds {
             if result.round == Round::KillBefore(FaultApi::Produce)

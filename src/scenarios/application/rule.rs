@@ -134,8 +134,10 @@ impl Side {
         text.strip_prefix(topic)?.strip_prefix('.')
     }
 
-    /// The record's key, or the selected JSON field of its value; `None` if that is missing or null. Ids are
-    /// compared as text, so the number 7 equals the string "7".
+    /// Returns the id by which input and output records are matched. The id is the record's key, or a JSON field of its
+    /// value if one is configured for `topic`. Returns `None` if that key or field is missing or null.
+    ///
+    /// Ids are compared as text, so the number 7 equals the string "7".
     pub fn id_of(&self, topic: &str, record: &Record) -> Option<String> {
         let Some(path) = self.field(topic) else {
             return record.key.as_deref().map(key_text);

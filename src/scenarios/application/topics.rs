@@ -132,8 +132,9 @@ impl TopicReader {
         Ok(false)
     }
 
-    /// Updates `topics` with the cluster's new records and committed offsets. Fails if the cluster cannot be read in
-    /// time, or if an external command in `rules` fails.
+    /// Updates `topics` with the cluster's new records and committed offsets. The application's recorded `traffic` and
+    /// the `rules` determine which topics and consumer groups are read. Fails if the cluster cannot be read in time, or
+    /// if an external command in `rules` fails.
     ///
     /// Offsets are read before records, so that every input that the application has committed is seen with its output.
     pub async fn update(
@@ -338,7 +339,8 @@ impl TopicReader {
     }
 }
 
-/// Returns what a shell command prints. Fails if it exits with an error or takes more than a minute.
+/// Runs a shell command with the environment `variables` and returns its stdout. Fails if the command cannot start,
+/// exits with an error, or takes more than a minute.
 pub async fn run_command(
     command: &str,
     variables: &[(&str, String)],

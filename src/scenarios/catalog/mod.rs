@@ -78,8 +78,8 @@ pub fn for_existing_cluster() -> Vec<Scenario> {
         .collect()
 }
 
-/// Completes the header of an old-format history file by marking the checks that do not apply to its scenario as
-/// skipped. The old format is recognized by its missing `limits` field; other headers stay unchanged.
+/// Upgrades the header of a history file in the old format, which has no `limits` field. Marks checks as skipped if
+/// they do not apply to the recorded scenario. Newer headers stay unchanged.
 pub fn complete_older_header(header: &mut Header) {
     if let (None, Ok(scenario)) = (header.limits, find(&header.scenario)) {
         let nodes = header.nodes.len() as u16;

@@ -11,8 +11,8 @@ use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{History, Phase, ProduceOutcome};
 
-/// Checks a history again without the lost acked records, for a broker that is declared to allow such loss. `strict`
-/// has the record counts of the first check.
+/// Checks `history` again, ignoring the acks of lost records. This is for brokers that are declared to allow such loss.
+/// `strict` has the record counts of the first check, which allowed no loss.
 ///
 /// Returns `None` if the broker allows no loss, no record was lost, or no injected fault is known to have taken effect.
 pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {

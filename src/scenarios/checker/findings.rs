@@ -136,7 +136,7 @@ impl CheckReport {
         found.expect("every invariant is checked")
     }
 
-    /// The violations that are reported in detail, for all invariants.
+    /// Returns the violations of all invariants. Only the first ten of each invariant are kept.
     pub fn violations(&self) -> impl Iterator<Item = &Violation> {
         self.invariants
             .iter()
@@ -247,8 +247,10 @@ impl<'a> ViolationLog<'a> {
         }
     }
 
-    /// Reports an invariant violation if the run's event history is complete. If the history is truncated, reports
-    /// missing evidence instead, because an unrecorded request could explain the apparent violation.
+    /// Reports an invariant violation at `place`. `what` builds the message from the partition's name.
+    ///
+    /// If the run's event history is truncated, reports missing evidence instead, because an unrecorded request could
+    /// explain the apparent violation.
     pub fn broken_unless_truncated(
         &mut self,
         place: ViolationLocation,
@@ -264,7 +266,8 @@ impl<'a> ViolationLog<'a> {
         });
     }
 
-    /// Adds a remark that does not change the result.
+    /// Adds an informational note to this invariant check, without affecting whether it passes. Only the first
+    /// `REMARKS` notes are kept.
     pub fn remark(&mut self, what: String) {
         if self.remarks.len() < REMARKS {
             self.remarks.push(what);

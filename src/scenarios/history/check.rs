@@ -53,7 +53,8 @@ pub enum EventError {
     Over,
 }
 
-/// Fails if `event` is inconsistent, exceeds a limit, or cannot follow the events in `history`.
+/// Checks that `event` may be appended to `history`. Fails if the history has ended or would hold too many records.
+/// Also fails on impossible data, such as an unknown partition or a response that precedes its request.
 pub fn check(history: &History, event: &Event) -> Result<(), EventError> {
     if history.end.is_some() {
         return Err(EventError::Over);

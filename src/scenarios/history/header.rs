@@ -108,7 +108,7 @@ impl MinimumEvidence {
         }
     }
 
-    /// Returns the requirements for a scenario under load that can pass only if it has injected at least `faults`
+    /// Returns what a scenario must record before it can pass: a minimum number of acks, and at least `faults` injected
     /// faults.
     pub fn faults(faults: u32) -> Self {
         Self {

@@ -108,8 +108,8 @@ impl History {
         }
     }
 
-    /// Appends an event to the record of a test run. Fails if the event's fields are inconsistent with each other or
-    /// with earlier events.
+    /// Appends an event to the history of a test run. Fails if the event is impossible: for example, it names an
+    /// unknown partition, or its response is earlier than its request.
     pub fn push(&mut self, event: Event) -> Result<(), EventError> {
         check::check(self, &event)?;
         self.add(event);
@@ -216,6 +216,7 @@ impl History {
         deleted.map(|deleted| deleted.at)
     }
 
+    /// Whether the topic with the number `topic` was deleted during the run.
     pub fn is_deleted(&self, topic: u32) -> bool {
         self.deleted_at(topic).is_some()
     }

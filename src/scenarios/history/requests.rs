@@ -94,7 +94,8 @@ impl ProduceAttempt {
         )
     }
 
-    /// The base offset, if the attempt was acked with one.
+    /// The offset that the broker assigned to the batch's first record. `None` if the attempt failed, its outcome is
+    /// unknown, or the ack had no offset.
     pub fn acked(&self) -> Option<i64> {
         match self.outcome {
             ProduceOutcome::Ok { base } => Some(base),

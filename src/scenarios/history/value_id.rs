@@ -65,6 +65,7 @@ impl ValueRange {
         (position < u64::from(self.1)).then_some(position as i64)
     }
 
+    /// Iterates over the value ids in this range, in ascending order.
     pub fn ids(self) -> impl Iterator<Item = ValueId> {
         (self.0.0..self.0.0 + u64::from(self.1)).map(ValueId)
     }

@@ -36,9 +36,9 @@ pub struct Gap {
 }
 
 impl ClientProgress<'_> {
-    /// Converts a period in which this client made no progress to a report interval, labeled with the client and its
-    /// partition. The interval ends with the period, but is shorter by the time in which the client was allowed to
-    /// stall.
+    /// Converts `gap`, a period in which this client made no progress, to an interval for the report. The interval is
+    /// labeled with the client and its partition. Any time in which the client was allowed to stall is cut off its
+    /// start.
     pub fn interval(&self, history: &History, gap: &Gap) -> Interval {
         let partition = history.name_of(self.span.partition);
         Interval {
@@ -134,8 +134,8 @@ fn advances(positions: impl Iterator<Item = OffsetAtTime>) -> Vec<OffsetAtTime> 
     positions
 }
 
-/// Returns the end offset of each acked batch and the time at which `client` could first read it, sorted by time and
-/// offset. That is the time of the ack or, for a `read_committed` consumer, of the transaction's commit.
+/// Returns each time at which more of `partition` became readable for `client`, with the new end offset, oldest first.
+/// A batch becomes readable when it is acked or, for a `read_committed` consumer, when its transaction commits.
 pub fn available(
     history: &History,
     client: LoadClient,

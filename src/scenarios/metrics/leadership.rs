@@ -187,7 +187,8 @@ fn majority<'a>(groups: &'a [Vec<NodeId>], replicas: &[NodeId]) -> Option<&'a [N
     })
 }
 
-/// The times in which faults left no connected majority of these replicas running.
+/// Returns the periods in which `replicas` could not form a majority, because injected faults had stopped or
+/// disconnected too many of them.
 pub fn without_majority(history: &History, replicas: &[NodeId]) -> Vec<Range<Micros>> {
     let active = |fault: &RecordedFault| fault.began.at..fault.ended.unwrap_or(Micros::MAX);
     let changes = history.faults.iter().map(active);

@@ -20,7 +20,8 @@ pub fn formation(history: &History) -> Option<Interval> {
     })
 }
 
-/// The time from each restart of a node until it was in sync. `None` if it was not seen in sync.
+/// Returns one item per node restart: the time from the restart until the node was in sync again. An item is `None` if
+/// the node was not seen in sync.
 pub fn rejoins(history: &History) -> Vec<Option<Interval>> {
     let again = spawns(history).filter(|event| {
         let mut all = history.nodes.iter();
@@ -134,7 +135,8 @@ fn listed_at(
     seen.get(since).map(|(at, _)| *at)
 }
 
-/// The time from each SIGTERM until the node exited. `None` if no exit was recorded.
+/// Returns one entry for each time a node was stopped with SIGTERM: the interval from the signal to the node's exit. An
+/// entry is `None` if no exit was recorded.
 pub fn shutdowns(history: &History) -> Vec<Option<Interval>> {
     let stops = history.faults.iter();
     let stops = stops.filter(|fault| fault.began.kind == FaultKind::Stop);

@@ -87,8 +87,10 @@ impl Nemesis {
         }
     }
 
-    /// Injects a fault of any kind and returns the number that identifies it. Does not wait for a leader election
-    /// afterward, because other active faults may delay one for seconds.
+    /// Injects a fault of any kind and returns the number that identifies it. Fails if the cluster has no supervisor,
+    /// or the supervisor cannot inject the fault.
+    ///
+    /// Does not wait for a leader election afterward, because other active faults may delay one for seconds.
     pub async fn inject(&mut self, fault: Fault) -> Result<FaultNumber, ScenarioError> {
         let number = match &fault {
             Fault::Process(node, fault) => self.begin((*fault).into(), &[*node], Vec::new()),
@@ -117,18 +119,22 @@ impl Nemesis {
         Ok(number)
     }
 
-    /// Sends SIGKILL to nodes at the same moment. If one is the metadata leader, waits for a new one.
+    /// Sends SIGKILL to `nodes` at the same moment, and returns the number that identifies this fault. If one is the
+    /// metadata leader, waits for a new one. Fails if the supervisor, or the user's fault command for a remote cluster,
+    /// does not kill them.
     pub async fn kill(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Kill, nodes).await
     }
 
-    /// Sends SIGTERM to all `nodes` at the same moment. If one of them is the metadata leader, waits for a new leader.
+    /// Sends SIGTERM to all `nodes` at the same moment, and returns the number that identifies this fault. If one of
+    /// them is the metadata leader, waits for a new leader. Fails if a node is already down, or its stop cannot be
+    /// confirmed.
     pub async fn stop(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Stop, nodes).await
     }
 
-    /// Pauses the nodes at the same moment with SIGSTOP, and returns the id of this fault. If one is the metadata
-    /// leader, waits for a new leader.
+    /// Pauses `nodes` at the same moment with SIGSTOP, and returns the id of this fault. If one is the metadata leader,
+    /// waits for a new leader. Fails if a node cannot be paused, for example because it is not running.
     pub async fn pause(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Pause, nodes).await
     }
@@ -182,7 +188,8 @@ impl Nemesis {
         }
     }
 
-    /// Partitions the cluster into two sides, after it has checked that the links between them work.
+    /// Cuts the network links between the two `sides`, and returns the number that identifies this fault. Fails if one
+    /// of those links does not work before the cut, or the supervisor cannot inject the fault.
     pub async fn partition(&mut self, sides: [&[NodeId]; 2]) -> Result<FaultNumber, ScenarioError> {
         let partition =
             LinkFault::Partition(sides.map(|side| side.iter().copied().collect()).to_vec());
@@ -191,7 +198,8 @@ impl Nemesis {
         self.inject(Fault::Link(partition)).await
     }
 
-    /// Delays all traffic between two nodes, in each direction.
+    /// Delays all traffic between two nodes, in each direction, and returns the number that identifies this fault.
+    /// Fails if the cluster has no supervisor, or the supervisor cannot inject the fault.
     pub async fn slow(
         &mut self,
         a: NodeId,
@@ -202,8 +210,11 @@ impl Nemesis {
             .await
     }
 
-    /// Simulates a power loss on nodes that were already killed: they drop their unsynced data when they restart.
-    /// Restart them before ending this fault, because ending it verifies that the data was dropped.
+    /// Simulates a power loss on nodes that were already killed: they drop or damage unsynced writes when they restart.
+    /// `seed` determines which writes. Fails if the cluster has no supervisor, or the request to the supervisor fails.
+    ///
+    /// Returns the number to pass to [`Self::end`]. Restart the nodes first, because ending the fault verifies that the
+    /// data was dropped.
     pub async fn cut_power(
         &mut self,
         nodes: &[NodeId],

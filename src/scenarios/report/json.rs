@@ -12,7 +12,7 @@ use crate::scenarios::checker::Conclusion;
 use crate::scenarios::history::{Micros, RecordedFault, millis};
 use crate::scenarios::metrics::{ExceptedTime, Interval, Metric, Unit};
 
-/// The `data` field of `scenario --json`.
+/// Summarizes the scenario results as JSON. `scenario --json` prints this summary as its `data` field.
 pub fn data(report: &Report) -> Value {
     with_scenarios(report, scenario)
 }

@@ -15,6 +15,7 @@ use crate::scenarios::application::round::RoundStatus;
 use crate::scenarios::checker::{Conclusion, InvariantReport, InvariantResult, Violation};
 use crate::scenarios::metrics::Metric;
 
+/// Renders the report as JUnit XML, with one test suite per scenario run.
 pub fn junit(report: &Report) -> String {
     let mut document = quick_junit::Report::new("chronik-dev scenario");
     let took: Duration = report.scenarios.iter().map(ScenarioReport::took).sum();

@@ -8,7 +8,8 @@ use crate::model::NodeId;
 use crate::scenarios::error::{Unmet, unmet};
 use crate::scenarios::history::NO_EPOCH;
 
-/// Fails unless all nodes describe a topic alike, with a leader and a complete ISR for each partition.
+/// Checks that all nodes describe `topic` alike in `views`, their Metadata responses. Fails if they differ, the
+/// partition count is not `partitions`, or a partition lacks a leader or a complete ISR.
 pub fn in_sync(views: &[(NodeId, ClusterView)], topic: &str, partitions: u32) -> Result<(), Unmet> {
     let mut earlier: Vec<(NodeId, &TopicView)> = Vec::new();
     for (node, view) in views {
@@ -75,10 +76,11 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Checks the nodes' Metadata responses against the `known` broker addresses. Returns the addresses that differ only in
-/// their host, each with the node that advertised it.
+/// Finds brokers that are advertised with a different host than in `known`. `views` holds each node's Metadata
+/// response. Returns pairs of the responding node and the address that it advertised.
 ///
-/// Fails if a port differs, the cluster ids differ, or a response's controller is not among its brokers.
+/// Fails if a port differs, a host is unresolved, the cluster ids differ, or a response's controller is not among its
+/// brokers.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,

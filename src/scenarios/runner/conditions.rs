@@ -68,7 +68,7 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until a node returns an intact record for each offset that is acked in a topic. Fails on a timeout.
+    /// Waits until `node` returns an intact record for every acked offset of `topic`. Fails on a timeout.
     pub async fn returns_intact_records(
         &self,
         node: NodeId,
@@ -225,7 +225,8 @@ impl ScenarioRun {
         Ok(found)
     }
 
-    /// Waits until a running node that cannot append new records has left every ISR of a topic. Fails on a timeout.
+    /// Waits until `node` has left the ISR of every partition of `topic`. Use it for a node that runs but cannot
+    /// append, for example because its disk is full. Fails on a timeout.
     pub async fn falls_behind(&self, node: NodeId, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until the node falls behind");
         until("a full node leaves the ISR", self.limit(), async || {
@@ -344,8 +345,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until all nodes report the same leader and a complete ISR for each partition of a topic. Returns the last
-    /// node's metadata. Fails on a timeout.
+    /// Waits until all nodes report the same leader and a complete ISR for each partition of `topic`. `partitions` is
+    /// the expected partition count. Returns the last node's metadata. Fails on a timeout.
     pub async fn in_sync(
         &self,
         topic: &str,

@@ -83,11 +83,11 @@ impl ScenarioRun {
         self.expect(what, acked.map_or(Ok(()), Err));
     }
 
-    /// Checks that a new producer and a new consumer group can start through each broker, and that running groups
-    /// finish rebalancing.
+    /// Checks that a new producer and a new consumer group can start through each broker, and that running consumer
+    /// groups finish rebalancing.
     ///
-    /// The checks run concurrently and must finish within the scenario's time limit for consumers. A timeout is
-    /// recorded in the run's history as a failed check; it is not returned as an error.
+    /// The checks run concurrently and must finish within the scenario's time limit for consumers. Always returns `Ok`:
+    /// a timeout is recorded in the run's history as a failed check.
     pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());

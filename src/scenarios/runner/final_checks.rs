@@ -19,8 +19,8 @@ use crate::scenarios::workload::{
 const STABLE_FOR: Duration = Duration::from_millis(100);
 
 impl ScenarioRun {
-    /// Finishes the load, then records replicas, committed offsets and metadata for the checker. Fails if the replicas
-    /// are not in sync, or log ends or committed offsets cannot be read, in time.
+    /// Stops the workload, then records the final replica contents, committed offsets and metadata for the checker.
+    /// Fails if the replicas do not get in sync in time, or if reading log ends or committed offsets times out.
     pub async fn run_final_checks(&mut self) -> Result<(), ScenarioError> {
         self.end_all_load().await?;
         self.all_healed();
@@ -299,7 +299,8 @@ fn differing(views: &[(NodeId, ClusterView)]) -> Option<NodeId> {
 }
 
 impl ScenarioRun {
-    /// Starts background searches on every node. Fails if search is off.
+    /// Starts background clients that keep searching `topic`, one for each node. Fails if search is disabled in the
+    /// cluster.
     pub fn search_along(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         let searchers = self.searchers(topic)?.into_iter();
         self.searchers = searchers.map(Searcher::run).collect();

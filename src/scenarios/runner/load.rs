@@ -71,8 +71,8 @@ impl ScenarioRun {
         }
     }
 
-    /// Adds a member to each running consumer group, and starts new groups and producers. If these clients time out,
-    /// records a failure of the scenario instead of returning an error.
+    /// Adds a member to each running consumer group, and starts new consumer groups and producers. If these clients
+    /// time out, records a failed check and returns `Ok`. Any other error is returned.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         self.rebalance();
         self.new_clients_start().await?;
@@ -97,14 +97,14 @@ impl ScenarioRun {
         self.loaded.push(output.clone());
     }
 
-    /// Stops the test clients of one topic, after its consumers have read the last acked record. If that wait times
-    /// out, records a failed check in the run's history instead of returning an error.
+    /// Stops the test clients of `topic`, after its consumers have read the last acked record. Never returns an error:
+    /// a timeout is recorded as a failed check in the run's history.
     pub async fn end_load(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.end_loads(|number| number == topic.number).await
     }
 
-    /// Waits until the consumers have read the last acked record, then stops the clients of all topics. If the wait
-    /// times out, records a failed check in the run's history instead of returning an error.
+    /// Waits until the consumers have read the last acked record, then stops the test clients of all topics. Never
+    /// returns an error: a timeout is recorded as a failed check in the run's history.
     pub async fn end_all_load(&mut self) -> Result<(), ScenarioError> {
         self.step("finishing the load");
         self.end_loads(|_| true).await

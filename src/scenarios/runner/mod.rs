@@ -119,7 +119,7 @@ impl RunPlan {
         }
     }
 
-    /// The extra time that clients may go without progress because of network latency. After a fault, a group
+    /// The extra time that clients may go without progress because of network latency. After a fault, a consumer group
     /// needs about twenty round trips to find its coordinator, to rebalance, to fetch and to commit.
     pub fn extra_gap(&self) -> Duration {
         20 * self.round_trip
@@ -181,8 +181,8 @@ pub struct RunResult {
 /// Publishes the recorder of the running scenario, for progress displays.
 pub type CurrentRecorder = watch::Sender<Option<Recorder>>;
 
-/// Runs one scenario. The run stops early when `interrupt` turns true. Fails if the run cannot be set up or
-/// recorded; violations are part of the result.
+/// Runs one scenario, and stops early if `interrupt` turns true. Publishes the run's recorder in `current_recorder`,
+/// for progress displays. Fails if the run cannot be set up or recorded; violations are part of the result.
 pub async fn run(
     plan: &RunPlan,
     scenario: Scenario,

@@ -142,8 +142,8 @@ impl ScenarioRun {
         Ok(placements.collect())
     }
 
-    /// The voters of a partition's Raft group, according to a node's log. Fails if the node does not respond,
-    /// or has no such replica.
+    /// Asks `node` for the Raft voters of the partition `of`, according to its own log. Fails if the node does not
+    /// respond, or has no replica of the partition.
     pub async fn voters(&self, node: NodeId, of: &Placement) -> Result<Vec<NodeId>, Unmet> {
         let mut replicas = node_status(node, self.cluster.metrics[&node])
             .await?

@@ -144,8 +144,9 @@ impl Scenario {
         }
     }
 
-    /// Returns how long producers and consumers may go without progress in this scenario. `extra_gap` is added to both
-    /// limits to allow for the latency of a remote cluster.
+    /// Returns how long producers and consumers may go without progress in this scenario. The limits depend on
+    /// `engine`, the broker implementation under test. `extra_gap` is added to both to allow for the latency of a
+    /// remote cluster.
     pub fn limits(&self, engine: &Engine, extra_gap: Duration) -> GapLimits {
         GapLimits {
             producers: Micros::of(engine.outage(self.producer_gap) + extra_gap),

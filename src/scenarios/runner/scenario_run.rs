@@ -137,8 +137,8 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Picks as many nodes as possible without forming a majority. The nodes in `leaders` are picked before all others.
-    /// Among those, the first one listed is picked last.
+    /// Returns the largest set of nodes that is less than half of the cluster. Picks `leaders[1..]` first, then
+    /// `leaders[0]`, then the other nodes.
     pub fn minority_of(&self, leaders: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|node| (!leaders.contains(node), leaders.first() == Some(node)));
@@ -209,7 +209,7 @@ impl ScenarioRun {
     }
 
     /// Starts the scenario's phase before the first fault, and waits until records are acked and consumed. On a
-    /// timeout, records a failed check for the report and returns `Ok`, so that the scenario continues.
+    /// timeout, records a failed check and returns `Ok`, so that the scenario continues. Any other error is returned.
     pub async fn before(&self) -> Result<(), ScenarioError> {
         self.phase(Phase::Before, true);
         self.expect_in_time(self.acks("load before the fault").await)
@@ -283,7 +283,8 @@ impl ScenarioRun {
         self.context.recorder.acked_end(partition)
     }
 
-    /// Waits until `wanted` records are acked in total. Fails after [`Self::limit`] plus 1 ms per record.
+    /// Waits until the scenario's producers have received acks for `wanted` records in total. Fails on a timeout, which
+    /// is [`Self::limit`] plus 1 ms for each wanted record.
     pub async fn all_acked(&self, wanted: u64) -> Result<(), ScenarioError> {
         // The deadline assumes a rate of at least 1,000 acked records a second.
         let within = self.limit() + Duration::from_millis(wanted);
@@ -404,8 +405,8 @@ impl ScenarioRun {
         replica.log_end(start).await
     }
 
-    /// Records in the run's history that the event `what`, such as [`REJOINED`], happened now. Timing metrics use these
-    /// events as their end points.
+    /// Records in the run's history that the event `what`, such as [`REJOINED`], happened now. `node` is the node that
+    /// it concerns, if any. Timing metrics use these events as their end points.
     pub fn milestone(&self, what: &str, node: Option<NodeId>) {
         self.record(Event::Milestone(Milestone {
             at: self.now(),
@@ -414,8 +415,8 @@ impl ScenarioRun {
         }));
     }
 
-    /// Waits until the scenario's clock reaches `since + length`. Fails if the wait takes longer than `length` plus
-    /// [`Self::limit`].
+    /// Waits until `length` has passed since the time `since`, which counts from the start of the scenario. Does not
+    /// fail in practice: the wait has a timeout, but it is [`Self::limit`] longer than `length`.
     pub async fn until_after(&self, since: Micros, length: Duration) -> Result<(), ScenarioError> {
         until_now("time passes", length + self.limit(), || {
             match self.now().since(since) {

@@ -86,8 +86,8 @@ pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
 }
 
 impl RunPlan {
-    /// Counts the nodes of an existing cluster, and measures its round trip time. Fails if it is unreachable,
-    /// a node is not running, or a link is cut.
+    /// Stores the node count and round trip time of the cluster under test in this plan. Does nothing if the run starts
+    /// its own cluster. Fails if the cluster is unreachable, a node is not running, or a link is cut.
     pub async fn measure_target(&mut self) -> Result<(), ScenarioError> {
         let brokers: Vec<SocketAddr> = match &self.target {
             Target::Fresh(_) => return Ok(()),
@@ -136,8 +136,8 @@ async fn round_trip(addr: SocketAddr) -> Option<Duration> {
 }
 
 impl TargetCluster {
-    /// Starts the cluster or connects to it. From here on, node events are recorded. Fails if it is
-    /// unreachable or does not become ready.
+    /// Starts the cluster that `plan` describes, or connects to it if `plan` names an existing one. From then on, node
+    /// events go to `recorder`. Fails if the cluster is unreachable or does not become ready.
     pub async fn open(plan: &RunPlan, recorder: &Recorder) -> Result<Self, ScenarioError> {
         match &plan.target {
             Target::Fresh(nodes) => Self::fresh(plan, *nodes, recorder).await,

@@ -18,8 +18,8 @@ enum Replicas {
 }
 
 impl ScenarioRun {
-    /// Creates a topic, records it in the history, and waits until every node reports its leaders and all
-    /// replicas are in sync. Fails if the creation fails or the wait times out.
+    /// Creates a topic whose name ends in `suffix`, and records it in the run's history. Waits until every node reports
+    /// the topic's leaders and all replicas are in sync. Fails if the creation fails or the wait times out.
     pub async fn topic(
         &mut self,
         suffix: &str,
@@ -31,8 +31,8 @@ impl ScenarioRun {
         self.record_topic(name, partitions, Replicas::Stay).await
     }
 
-    /// Creates a topic whose replicas the scenario may reassign later, and waits until all replicas are in sync. Fails
-    /// if the creation fails or the wait times out.
+    /// Creates a topic whose name ends in `suffix`, and waits until all replicas are in sync. The scenario may reassign
+    /// its replicas later. Fails if the creation fails or the wait times out.
     pub async fn movable_topic(
         &mut self,
         suffix: &str,
@@ -100,8 +100,8 @@ impl ScenarioRun {
         Ok(name)
     }
 
-    /// Creates and deletes topics, so that the scenario starts with a long metadata log. Fails if one cannot
-    /// be created or deleted.
+    /// Creates and deletes `topics` temporary topics, so that the scenario starts with a long metadata log. Fails if
+    /// one cannot be created or deleted.
     pub async fn create_older_topics(&self, topics: usize) -> Result<(), ScenarioError> {
         self.step("creating and deleting topics");
         for number in 0..topics {
@@ -124,8 +124,11 @@ impl ScenarioRun {
         self.record(Event::TopicDeleted(TopicDeleted { at, topic }));
     }
 
-    /// Ends the load on a topic and reads its replicas. Then kills `node`, deletes the topic, restarts the
-    /// node, and returns the recreated topic. Fails if a step is rejected or times out.
+    /// Deletes `topic` while `node` is down, and returns a new topic with the same name and partition count. Fails if a
+    /// step is rejected or times out.
+    ///
+    /// First stops the load on `topic`, reads its replicas and kills `node`. Restarts `node` before creating the new
+    /// topic.
     pub async fn create_again(
         &mut self,
         topic: &LoadTopic,

@@ -38,8 +38,9 @@ pub fn header(timestamp: i64) -> Header {
     (Bytes::from_static(SENT_MS), Some(text))
 }
 
-/// Whether a record still has the key and the header that the producer gave it. The header must
-/// match the record's timestamp, unless the broker has replaced the timestamp (`LogAppendTime`).
+/// Whether `record` still has the key and the header that its producer gave it. The expected key is derived from
+/// `value`. The header must match the record's timestamp, unless `stamped` is `LogAppendTime`, where the broker
+/// replaces the timestamp.
 pub fn are_intact(record: &Record, value: ValueId, stamped: TimestampType) -> bool {
     let headers_fit = match (&record.headers[..], stamped) {
         ([only], TimestampType::CreateTime) => *only == header(record.timestamp),

@@ -83,11 +83,11 @@ impl Cursor {
         }
     }
 
-    /// Polls the high watermark of the partition. The last poll is sent after `stop` is set, so its
-    /// response must cover the last ack.
+    /// Polls the high watermark of this cursor's partition, and records each response in the run's history as a read by
+    /// `client`. The last poll is sent after `stop` is set, so its response must cover the last ack.
     ///
-    /// Each fetch reads from offset 0. If the high watermark went back, a fetch at the log end
-    /// would only return `OFFSET_NOT_AVAILABLE` (KIP-392) and not show the lower high watermark.
+    /// Each fetch reads from offset 0. If the high watermark went back, a fetch at the log end would only return
+    /// `OFFSET_NOT_AVAILABLE` (KIP-392) and not show the lower high watermark.
     pub async fn poll_high_watermark(mut self, client: ClientId, mut stop: watch::Receiver<bool>) {
         let mut ticks = tokio::time::interval(POLL_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -107,8 +107,9 @@ impl Cursor {
         }
     }
 
-    /// Sends one fetch and moves the position to the offset after the returned records. Pauses
-    /// after a failure, and if the broker throttles the client.
+    /// Fetches once from the partition's leader, and moves the cursor past the returned records. Records the fetch in
+    /// the run's history as a read by `reader`. Pauses if no leader is known, the fetch fails, or the broker throttles
+    /// the client.
     pub async fn step(&mut self, reader: &ReaderIdentity, options: FetchOptions) {
         match self.context.leaders.of(self.partition) {
             Some(leader) => self.route.go_to(leader),

@@ -36,7 +36,8 @@ pub struct FinalAnswer<A> {
 }
 
 impl CoordinatorClient {
-    /// A client for the coordinator of `key`, a group id or a transactional id. It connects on first use.
+    /// Creates a client for the coordinator of `key`. `of` says whether `key` is a consumer group id or a transactional
+    /// id. The client connects on first use.
     pub fn new(context: &RunContext, of: CoordinatorOf, key: Arc<str>) -> Self {
         Self {
             context: context.clone(),

@@ -44,7 +44,8 @@ impl IdleConsumers {
         }
     }
 
-    /// Writes a record, and waits until each consumer has it. Fails if a step takes longer than `limit`.
+    /// Writes one record to the topic on which the idle consumers wait, and waits until each has received it. Fails if
+    /// either step takes longer than `limit`.
     pub async fn wake(mut self, limit: Duration) -> Result<(), ScenarioError> {
         let mut nodes = self.context.brokers.keys().cycle();
         until(

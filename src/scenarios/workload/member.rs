@@ -147,7 +147,7 @@ impl Member {
         }
     }
 
-    /// Reads until the workload ends, then leaves the group. If that fails, the session timeout
+    /// Joins the consumer group, reads until the workload ends, and then leaves. If leaving fails, the session timeout
     /// removes the member.
     pub async fn run(mut self) {
         while !*self.stop.borrow() {

@@ -25,7 +25,8 @@ pub struct MetadataObserver {
 }
 
 impl MetadataObserver {
-    /// Polls the node's metadata until the task is aborted.
+    /// Sends periodic Metadata requests to the observed node, and records each change of its brokers or topics in the
+    /// run's history. Runs until the task is aborted.
     pub async fn run(self) {
         let mut ticks = tokio::time::interval(ASK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

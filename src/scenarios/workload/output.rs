@@ -35,6 +35,7 @@ pub struct Output {
 }
 
 impl Output {
+    /// Creates a writer that sends the records of `producer`'s transactions to `partition`.
     pub fn new(
         config: &Arc<ProcessorConfig>,
         producer: &Arc<Producer>,
@@ -60,8 +61,8 @@ impl Output {
         (records > 0).then_some(ValueRange(first, records))
     }
 
-    /// Writes values in one batch. Repeats the batch until a broker has accepted or rejected it.
-    /// Returns the error code, 0 for none.
+    /// Produces `values` to the output partition as one transactional batch. Retries until a broker accepts the batch
+    /// or rejects it for good. Returns the Kafka error code, or 0 on success.
     pub async fn write(&mut self, producer: &TransactionalProducer, values: ValueRange) -> i16 {
         let first = ValueHeader {
             run: self.config.context.run,

@@ -54,6 +54,8 @@ pub struct Processor {
 }
 
 impl Processor {
+    /// Creates a client that processes input records in transactions. `load` says whether the test load is running.
+    /// Through `keep_open`, a scenario can ask the client to leave a transaction open.
     pub fn new(
         config: ProcessorConfig,
         load: watch::Receiver<LoadState>,

@@ -79,8 +79,8 @@ impl Replica<'_> {
         }
     }
 
-    /// Reads with `read_committed` from offset 0 on and records each response, until the task is
-    /// aborted.
+    /// Fetches from this replica with `read_committed`, starting at offset 0, and records each successful response in
+    /// the run's history. Runs until the task is aborted.
     pub async fn poll_read_committed(self) {
         let mut reading = ReplicaReadState::new(self, 0..i64::MAX, READ_COMMITTED);
         loop {

@@ -117,8 +117,8 @@ impl BrokerRotation {
         Ok(&self.lines[&at])
     }
 
-    /// Drops the connection after an attempt without a response. After a timeout the broker is
-    /// skipped for a while.
+    /// Drops the connection to the current broker after a request got no response. If `error` is a timeout, that broker
+    /// is skipped for a while.
     pub fn note_failure(&mut self, error: &ClientError) {
         self.lines.remove(&self.at);
         self.silent.note_failure(self.at, error);
@@ -151,7 +151,7 @@ impl BrokerRotation {
         }
     }
 
-    /// Switches to a known broker; ignores unknown ones.
+    /// Makes `node` the broker that gets the next request. Does nothing if `node` is not in the rotation.
     pub fn go_to(&mut self, node: NodeId) {
         if self.brokers.contains_key(&node) {
             self.at = node;

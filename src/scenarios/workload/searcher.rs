@@ -111,8 +111,8 @@ impl Searcher {
         }
     }
 
-    /// Searches for the newest records of every partition. Repeats this until the node has indexed
-    /// all of its records, or rejects the search.
+    /// Searches one node for the newest records of every partition of this searcher's topic. Repeats each search until
+    /// the node has indexed all records, the node rejects the search, or `INDEXING_TIMEOUT` has passed.
     pub async fn read_newest(&self) {
         let deadline = Instant::now() + INDEXING_TIMEOUT;
         let read = async |partition| {

@@ -112,7 +112,8 @@ impl OpenTransaction {
 }
 
 impl Session {
-    /// Fences earlier producers of the transactional id with InitProducerId, and resumes at the committed input offset.
+    /// Starts a session of the workload's transactional client. Fences earlier producers of its transactional id with
+    /// InitProducerId, and resumes reading at the committed input offset.
     pub async fn begin(config: &Arc<ProcessorConfig>, protocol: TransactionProtocol) -> Self {
         let context = &config.context;
         let (id, group) = (config.transactional_id(), group_of(&config.input_topic));
@@ -152,7 +153,8 @@ impl Session {
         }
     }
 
-    /// Reads the records for the next transaction. Returns false if there are none yet.
+    /// Fetches records from the session's input partition for its next transaction. Returns false if there are none
+    /// yet.
     pub async fn read(&mut self) -> bool {
         let assignment = AssignmentId::Group {
             group: Arc::from(group_of(&self.config.input_topic)),

@@ -76,6 +76,7 @@ impl Window {
         }
     }
 
+    /// Whether the producer has no pending batches.
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
@@ -120,8 +121,8 @@ impl Window {
         self.settle(first, AttemptDecision::Retry)
     }
 
-    /// Handles the result of a produce attempt: removes the batch or marks it for a retry, as `next` says. `first`
-    /// identifies the batch by the number of its first record. Returns what the producer should do next.
+    /// Removes a batch after a produce attempt, or marks it for a retry, as `next` says. `first` identifies the batch
+    /// by the number of its first record. Returns what the producer should do next.
     pub fn settle(&mut self, first: u64, next: AttemptDecision) -> NextStep {
         let Some(place) = self.batches.iter().position(|batch| batch.first == first) else {
             return NextStep::None;

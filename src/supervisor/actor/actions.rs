@@ -12,8 +12,9 @@ use crate::supervisor::process::event::NodeEvent;
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
-    /// Applies a control command without waiting for the nodes. Fails if the cluster is stopping (except for
-    /// `Down`), a node cannot be started, or a disk quota cannot be removed.
+    /// Carries out a control command: acts on nodes (such as kill or start), ends a fault, or stops the cluster. Does
+    /// not wait for the nodes. Fails if the cluster is stopping (except for `Down`), a node cannot be started, or a
+    /// disk quota cannot be removed.
     pub fn execute(&mut self, command: Command) -> Result<(), ControlError> {
         if command != Command::Down {
             self.require_running()?;
@@ -45,8 +46,10 @@ impl Supervisor {
         }
     }
 
-    /// Applies an action to one node. Does nothing if the node is already in the requested state. Fails
-    /// for an invalid signal, or if the node cannot be started.
+    /// Kills, signals, stops, starts, pauses or resumes the process of node `id`. Does nothing if the node is already
+    /// in the requested state. Fails if the signal number is unknown, or the node cannot be started.
+    ///
+    /// Panics on [`NodeAction::Restart`], which the caller must split into a stop and a start.
     pub fn act(&mut self, action: NodeAction, id: NodeId) -> Result<(), ControlError> {
         let node = &mut self.nodes[id.position()];
         match action {

@@ -46,8 +46,8 @@ impl ControlContext {
         self.ask(|answer| Event::Command { command, answer }).await
     }
 
-    /// Sends the event loop the event that `event` builds around a reply channel, and waits for the reply.
-    /// Fails if the reply is an error, or the loop has ended.
+    /// Sends a request to the supervisor's event loop and waits for the reply. `event` receives the reply channel and
+    /// builds the request. Fails if the reply is an error, or the loop has ended.
     pub async fn ask<T>(
         &self,
         event: impl FnOnce(oneshot::Sender<Result<T, ControlError>>) -> Event,

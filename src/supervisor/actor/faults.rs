@@ -20,8 +20,10 @@ const RETRY: Duration = Duration::from_millis(50);
 
 impl Supervisor {
     /// Injects `faults`, for the duration `lasting` if given, and returns those that were started. Skips a process
-    /// fault, such as a kill, if its node is already down. Also skips pausing a paused node. Fails if a fault is
-    /// invalid or its precondition does not hold.
+    /// fault, such as a kill, if its node is already down. Also skips pausing a paused node.
+    ///
+    /// Fails if the cluster is not running or a fault is impossible: for example, it names an unknown node, or would
+    /// damage the disk of a running node.
     pub fn inject(
         &mut self,
         faults: Vec<Fault>,
@@ -173,6 +175,8 @@ impl Supervisor {
         }
     }
 
+    /// Removes any kill, signal, stop or pause of `node` from the list of active faults. Does not start or resume the
+    /// node.
     pub fn remove_process_fault(&mut self, node: NodeId) {
         self.remove_faults(|active| matches!(active.fault, Fault::Process(hit, _) if hit == node));
     }
@@ -187,6 +191,8 @@ impl Supervisor {
         self.remove_faults(|active| used.contains(&active.id));
     }
 
+    /// Removes the active faults for which `has_ended` returns true. The relays stop applying them, and the traffic
+    /// recording notes their end. Does not restart or resume nodes.
     pub fn remove_faults(&mut self, has_ended: impl Fn(&ActiveFault) -> bool) {
         let ended: Vec<_> = self
             .faults

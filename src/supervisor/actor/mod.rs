@@ -147,7 +147,7 @@ impl Supervisor {
         }
     }
 
-    /// The channels through which the control socket reaches this supervisor.
+    /// Returns the channels and settings that the control socket needs to serve requests for this supervisor.
     pub fn context(&self) -> ControlContext {
         ControlContext {
             engine: self.spec.engine.clone(),

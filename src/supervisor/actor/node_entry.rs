@@ -93,7 +93,7 @@ impl NodeEntry {
         self.died
     }
 
-    /// The current or latest process.
+    /// Identifies the node's current or most recent process by node id and start count. This is not a Unix pid.
     pub fn process_id(&self) -> NodeProcessId {
         NodeProcessId {
             node: self.id,
@@ -145,7 +145,8 @@ impl NodeEntry {
         self.send(ProcessCommand::Signal(signal));
     }
 
-    /// Asks the process to stop. If it is still running at `kill_at`, it is killed.
+    /// Asks the node's process to stop, and resumes it first if it is paused. `how` selects a signal or closing its
+    /// stdin. If the process is still running at `kill_at`, it is killed.
     pub fn stop(&mut self, how: ProcessCommand, kill_at: Instant) {
         if self.state() == NodeState::Paused {
             self.signal(Signal::SIGCONT);
@@ -160,7 +161,8 @@ impl NodeEntry {
         self.expect_exit(None);
     }
 
-    /// Marks the next exit as requested. The process is killed if it still runs at `kill_at`.
+    /// Marks the next exit of this node's process as requested, so that it does not count as a crash. If `kill_at` is
+    /// set, the process is killed if it still runs at that time.
     pub fn expect_exit(&mut self, kill_at: Option<Instant>) {
         if let Some(process) = &mut self.process {
             process.stopping = true;
@@ -206,7 +208,8 @@ impl NodeEntry {
         }
     }
 
-    /// The last errors of the current or latest process.
+    /// Returns what is needed to explain a failure of the node's latest process: its fatal error, if any, and the
+    /// location of its log output.
     pub fn last_errors(&self) -> LastErrors {
         LastErrors {
             fatal: self.observed.fatal.clone(),

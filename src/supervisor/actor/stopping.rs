@@ -79,7 +79,8 @@ impl Supervisor {
         running.map(|node| node.id).collect()
     }
 
-    /// The result, once the cluster was stopped and no node is running. `None` until then.
+    /// Returns the reason for the supervisor to exit, once the cluster was stopped and no node is running. `None` until
+    /// then.
     pub fn exit(&self) -> Option<SupervisorExit> {
         let exit = self.stopping.as_ref()?;
         self.running().is_empty().then(|| exit.clone())

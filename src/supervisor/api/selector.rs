@@ -171,8 +171,10 @@ impl Selector {
         !matches!(self, Self::Nodes(_) | Self::All | Self::Any)
     }
 
-    /// Resolves the selector among the nodes 1 to `nodes`, whatever their state. Fails if a node does not
-    /// exist, a needed leader is unknown, or too few nodes qualify.
+    /// Returns the nodes that this selector names among the ids 1 to `nodes`, whether or not they are running. `leader`
+    /// is the current leader, for selectors that depend on it. `cluster` is the cluster's name, for errors.
+    ///
+    /// Fails if a named node does not exist, `leader` is needed but `None`, or too few nodes match.
     pub fn choose(
         &self,
         cluster: &str,

@@ -210,6 +210,7 @@ impl ClusterStatus {
         own.map_or(StatusPort::Kafka(node.ports.kafka), StatusPort::Http)
     }
 
+    /// The number of nodes that are ready.
     pub fn ready_nodes(&self) -> usize {
         self.nodes.iter().filter(|node| node.is_ready()).count()
     }

@@ -166,7 +166,7 @@ pub fn digest(record: &Record) -> u64 {
 }
 
 impl Traffic {
-    /// The groups that clients have joined or committed to.
+    /// The consumer groups that clients have joined or committed offsets to.
     pub fn groups(&self) -> BTreeSet<&str> {
         let joined = self.clients.iter().flat_map(|client| &client.groups);
         let committed = self.commits.iter().map(|commit| &*commit.group);

@@ -15,8 +15,9 @@ use crate::supervisor::api::{
     InjectedFault, NodeAction, NodeState, NodeView, Problem, SelectorContext,
 };
 
-/// Applies an action to nodes, and returns when it has taken effect. Fails if the selector cannot be
-/// resolved, or the action has no effect in time.
+/// Kills, stops, starts, restarts, pauses, resumes or signals the nodes that `request` selects, and waits until that
+/// has taken effect. Fails if the selector cannot be resolved to nodes, a node to start is paused, or the wait times
+/// out.
 pub async fn act(
     context: &mut ControlContext,
     request: &ActionRequest,

@@ -98,8 +98,8 @@ impl ControlSocket {
         }
     }
 
-    /// Serves clients until this future is dropped. Accepts none until the status lists the nodes,
-    /// because until then the cluster is being prepared.
+    /// Serves requests on the supervisor's control socket until this future is dropped. Accepts connections only once
+    /// the cluster is prepared and its status lists the nodes.
     pub async fn serve(mut self, mut context: ControlContext) {
         let has_nodes = |status: &Arc<ClusterStatus>| !status.nodes.is_empty();
         if context.status.wait_for(has_nodes).await.is_err() {

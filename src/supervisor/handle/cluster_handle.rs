@@ -226,8 +226,9 @@ impl ClusterHandle {
         link_probe::answers(address, greeting, within).await
     }
 
-    /// Probes the ready nodes, because the supervisor notices failures only after a timeout. Marks a node as not
-    /// ready if it does not respond or is cut off from the majority. If the leader is not ready, marks all nodes.
+    /// Probes the nodes that `status` lists as ready, because the supervisor notices failures only after a timeout.
+    /// Marks a node in `status` as not ready if it does not respond or is cut off from the majority. If the metadata
+    /// leader is not ready, marks all nodes. `engine` determines the probe timeout.
     pub async fn confirm_ready(&self, status: &mut ClusterStatus, engine: &Engine) {
         let within = engine.request_timeout(PROBE_TIMEOUT);
         let probes = status.nodes.iter().map(async |node| {

@@ -74,7 +74,8 @@ impl Spawner {
         &self.program
     }
 
-    /// Spawns a node: `PROGRAM node --spec FILE`. Fails if the program cannot be executed.
+    /// Spawns a node process as `PROGRAM node --spec FILE`. `spec` is the node's configuration file, and `log` receives
+    /// its stderr. Fails if the program cannot be executed.
     pub fn node(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let mut child = self
             .command()
@@ -120,10 +121,10 @@ impl Spawner {
         })
     }
 
-    /// Spawns a supervisor: `PROGRAM supervise`, with pipes on stdin and stdout.
+    /// Spawns a supervisor: `PROGRAM supervise`, with pipes on stdin and stdout, and stderr redirected to `log`. Fails
+    /// if the program cannot be executed.
     ///
-    /// The supervisor starts in our process group, because a group leader cannot call `setsid`. Fails if the
-    /// program cannot be executed.
+    /// The supervisor starts in the caller's process group, because a process group leader cannot call `setsid`.
     pub fn supervisor(&self, log: File) -> io::Result<Child> {
         self.command()
             .arg("supervise")

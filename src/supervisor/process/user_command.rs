@@ -110,7 +110,8 @@ impl UserCommand {
         }
     }
 
-    /// Like [`Self::wait`], but returns `None` at once if the command still runs.
+    /// Returns the command's exit status, or `None` at once if it still runs. After an exit, kills leftover processes
+    /// as [`Self::wait`] does. Fails if the operating system cannot report the status.
     pub async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
         match self.child.try_wait()? {
             Some(_) => self.wait().await.map(Some),
@@ -124,8 +125,10 @@ impl UserCommand {
         killing_clients_of(cluster)
     }
 
-    /// Waits for the command to exit and returns its status; a nonzero exit code is not an error. If the command has
-    /// its own process group, kills the processes that remain in it. Cancel safe.
+    /// Waits for the command to exit and returns its status. If the command has its own process group, kills the
+    /// processes that remain in it. Cancel safe.
+    ///
+    /// Fails only if the `wait` system call fails; a nonzero exit code is not an error.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         let exit = self.child.wait().await;
         if let Some(leader) = self.own_group.take() {

@@ -38,8 +38,9 @@ pub struct PreparedCluster {
     pub notices: Vec<String>,
 }
 
-/// Finds or creates the cluster's directory, and locks it for this process. Fails if the request is invalid, the
-/// cluster is already running, or the directory is unusable.
+/// Finds or creates the requested cluster's directory, and locks it for this process. Fails if the cluster is already
+/// running, or has more nodes than its engine supports. Also fails if the directory is unusable or belongs to another
+/// cluster.
 pub fn take(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<ClaimedDir, StartError> {
     refuse_foreign(request)?;
     refuse_too_many_nodes(request)?;

@@ -167,8 +167,9 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Tries to lock a cluster's directory, and creates it first if needed. Fails if the cluster is stored outside the
-/// chosen directory, or if the directory holds unrelated files or cannot be written.
+/// Locks the directory of the cluster `name`, and first creates it at `home` if needed. Returns `Busy` if another
+/// process holds the lock. Fails if `home` names a directory but the cluster is stored elsewhere, or if the directory
+/// holds unrelated files or cannot be written.
 pub fn claim(
     user_dirs: &UserDirs,
     name: &ClusterName,
@@ -216,8 +217,8 @@ pub fn claim(
     }
 }
 
-/// Tries to lock the directory of an existing cluster for this process. Returns `None` if the directory has been
-/// removed. Fails if its path cannot be resolved or opened.
+/// Tries to lock the directory of an existing cluster for this process. Returns `Busy` if a running process holds the
+/// lock, and `None` if the directory has been removed. Fails if its path cannot be resolved or opened.
 pub fn take_existing(
     user_dirs: &UserDirs,
     name: &ClusterName,

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use super::{DirectoryError, create_file, io_error, spec_in};
 
-/// Links a cluster's name to its directory. Fails if the name is taken, or the link or id file cannot be
-/// written.
+/// Creates the symlink `link` to a cluster's `directory`, so that commands can find the cluster by name. Also saves the
+/// cluster's id in a file. Fails if `link` exists and leads elsewhere, or on an I/O error.
 pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     remove_id(link)?;
     match std::os::unix::fs::symlink(directory, link) {
@@ -20,8 +20,10 @@ pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     store_id(link)
 }
 
-/// Records the id of the cluster that the symlink `entry` points to. Removes the recorded id instead if `entry` is not
-/// a symlink to a persistent cluster. Fails if the id file cannot be updated.
+/// Saves a cluster's id in a file beside `entry`, the symlink to its directory. The id reveals whether another cluster
+/// later reuses that directory.
+///
+/// Removes the file instead if `entry` is not a symlink to a persistent cluster. Fails if the file cannot be updated.
 pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
     let spec = spec_in(entry).filter(|spec| entry.is_symlink() && !spec.ephemeral);
     let Some(id) = spec.map(|spec| spec.id.to_string()) else {
@@ -42,8 +44,8 @@ pub fn is_stale(entry: &Path) -> bool {
     entry.is_symlink() && (!entry.exists() || has_other_name())
 }
 
-/// Returns whether the symlink `entry` points to a directory whose cluster id differs from the id recorded for the
-/// link, for example after a backup was restored. Only the `up` command accepts such a cluster.
+/// Returns whether the symlink `entry` now leads to a different cluster, for example after a backup was restored.
+/// Compares the cluster's id with the id saved for the link. Only the `up` command accepts such a cluster.
 pub fn has_other_id(entry: &Path) -> bool {
     let stored = stored_id(entry).filter(|_| entry.is_symlink());
     stored.is_some_and(|id| spec_in(entry).is_some_and(|spec| spec.id.to_string() != id))

@@ -134,6 +134,7 @@ impl ClusterDir {
         self.node(node).join(NODE_SPEC)
     }
 
+    /// The path of the data directory of `node`.
     pub fn node_data(&self, node: NodeId) -> PathBuf {
         self.node(node).join("data")
     }
@@ -241,8 +242,8 @@ impl ClusterDir {
         }
     }
 
-    /// The stored spec; `None` if there is none. Fails if it is unreadable or of another version, or both
-    /// copies are corrupt.
+    /// Reads the cluster's stored configuration. Returns `None` if the file does not exist. Fails if the file is
+    /// unreadable or has another format version, or if both it and its backup copy are corrupt.
     pub fn load_spec(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         let path = self.spec_file();
         let text = match std::fs::read_to_string(&path) {
@@ -265,11 +266,11 @@ impl ClusterDir {
         }
     }
 
-    /// Loads the cluster's saved configuration, which is stored twice, and repairs a corrupt copy from the intact one.
-    /// The caller must hold the directory's lock.
+    /// Loads the cluster's saved configuration; `None` if there is none. It is stored twice, and a corrupt copy is
+    /// repaired from the intact one. The caller must hold the directory's lock.
     ///
-    /// If both copies are corrupt, renames the file and fails. Also fails if it contains broker launch commands that
-    /// another user could have written.
+    /// If both copies are corrupt, renames the file and fails. Also fails if the file is unreadable, has another format
+    /// version, or contains broker launch commands that another user could have written.
     pub fn load_or_set_aside(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         match self.load_spec() {
             Err(DirectoryError::Damaged { path, source }) => Err(set_aside(path, source)),
@@ -310,7 +311,8 @@ impl ClusterDir {
         self.write_node_file(node, NODE_SPEC, &sealed(&self.node_spec(node), spec)?)
     }
 
-    /// Creates or replaces the file `name` in a node's directory. Fails if that is missing, or on an I/O error.
+    /// Writes `text` to the file `name` in the directory of `node`, replacing any old content. Fails if the directory
+    /// is missing, or on an I/O error.
     pub fn write_node_file(
         &self,
         node: NodeId,

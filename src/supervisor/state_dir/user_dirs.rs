@@ -95,7 +95,7 @@ impl UserDirs {
         runtime.chain([shared_root(), own, self.data_home.join("chronik-dev")])
     }
 
-    /// The path of this user's directory in a directory that all users share.
+    /// The path of this user's subdirectory `chronik-dev-<uid>` in `shared`, a directory for all users such as `/tmp`.
     pub fn private_in(shared: &Path) -> PathBuf {
         shared.join(format!("chronik-dev-{}", nix::unistd::geteuid()))
     }

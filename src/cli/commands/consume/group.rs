@@ -13,8 +13,8 @@ use crate::client::group::{GroupConsumer, GroupError, GroupEvent, GroupSettings,
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Joins `group` and prints the records of the assigned partitions, then commits their offsets and leaves.
-/// Fails if the topic does not exist, or the group cannot read it.
+/// Joins the consumer group `group` and prints the records of the assigned partitions. Then commits their offsets and
+/// leaves. Fails if the topic in `args` does not exist or cannot be read.
 pub async fn read(printer: &Printer, args: &Args, target: &Target, group: &str) -> CommandResult {
     check_topic(target, &args.topic).await?;
     let mut consumer = GroupConsumer::new(GroupSettings {

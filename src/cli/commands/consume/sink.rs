@@ -81,7 +81,8 @@ impl<'a> Sink<'a> {
         Ok(records.last().map(|record| record.offset + 1))
     }
 
-    /// The command's outcome, with the next offset of each partition.
+    /// Builds the final result of the `consume` command: the record count, any records collected for `--json`, and
+    /// `positions`. `positions` maps each partition to the next offset to read.
     pub fn conclude(self, positions: &BTreeMap<u32, i64>) -> Outcome {
         let position =
             |(partition, offset)| json!({ "partition": partition, "next_offset": offset });

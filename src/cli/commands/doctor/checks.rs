@@ -94,8 +94,9 @@ pub enum PortPlanOwner<'a> {
     Running(&'a ClusterName),
 }
 
-/// Checks whether this machine can run a cluster with this port plan, which must not be empty. Returns the
-/// findings of all checks, passed or not.
+/// Checks whether this machine can run a cluster on the ports in `plan`, which must not be empty. Returns the findings
+/// of all checks, passed or not. `of` says which cluster the plan belongs to; the ports of a running cluster are not
+/// tested.
 pub fn examine(user_dirs: &UserDirs, plan: &PortPlan, of: PortPlanOwner<'_>) -> Vec<Finding> {
     let mut findings = vec![open_files(plan.0.len()), ipv6(), sockets(user_dirs)];
     match of {

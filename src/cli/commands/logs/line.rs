@@ -16,7 +16,7 @@ pub struct Line {
 }
 
 impl Line {
-    /// Wraps a line of a node's log. If it has no timestamp, it gets `before`, that of the previous line.
+    /// Wraps a line of a node's log. `before` is the previous line's timestamp, which is used if `text` has none.
     pub fn new(node: NodeId, text: &str, before: &str) -> Self {
         let own = text.split_whitespace().next().filter(|word| is_stamp(word));
         Self {

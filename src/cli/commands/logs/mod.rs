@@ -85,7 +85,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     })
 }
 
-/// The new lines of all files, merged by time.
+/// Returns the lines added to the log `files` since they were last read, sorted by timestamp.
 pub fn read_all<'a>(files: impl IntoIterator<Item = &'a mut LogFile>) -> Vec<Line> {
     let mut lines: Vec<Line> = files.into_iter().flat_map(LogFile::read).collect();
     lines.sort_by(|one, other| one.time().cmp(other.time()));

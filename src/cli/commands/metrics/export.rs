@@ -26,8 +26,8 @@ const MANIFEST: &str = ".chronik-dev-export.json";
 /// the checksums to recognize files that the user edited.
 type Manifest = BTreeMap<String, u32>;
 
-/// Writes the Prometheus and Grafana files. Fails on an I/O error, or if it would overwrite a file of the
-/// user.
+/// Writes a Prometheus config that scrapes `nodes`, a Grafana dashboard and a README to `directory`. Fails on an I/O
+/// error, or if it would overwrite a file that the user created or edited.
 pub fn run(directory: &Path, cluster: &str, nodes: &[(NodeId, NodePorts)]) -> CommandResult {
     let files = files(cluster, nodes);
     let manifest = read_manifest(directory)?;

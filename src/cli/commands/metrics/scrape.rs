@@ -59,14 +59,14 @@ impl Scrape {
         Ok(Self(samples))
     }
 
-    /// Sum of the samples with these labels; `None` if there is none.
+    /// Sums the samples of the metric `name` whose labels match `wanted`. `None` if no sample matches.
     pub fn sum(&self, name: &str, wanted: &[LabelFilter<'_>]) -> Option<f64> {
         let mut found = self.samples(name, wanted).map(|sample| sample.value);
         let first = found.next()?;
         Some(found.fold(first, |sum, value| sum + value))
     }
 
-    /// Number of samples with these labels.
+    /// The number of samples of the metric `name` whose labels match `wanted`.
     pub fn count(&self, name: &str, wanted: &[LabelFilter<'_>]) -> usize {
         self.samples(name, wanted).count()
     }

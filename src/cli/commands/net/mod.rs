@@ -154,7 +154,8 @@ enum RequestedFault {
     Clients(ClientEnds, ClientEffect),
 }
 
-/// Injects a network fault. Fails if it is invalid or has no effect, or the cluster is not running.
+/// Runs the `net` command, which injects or heals network faults. Fails if the arguments cannot be parsed, the fault
+/// does not take effect, or the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let (fault, common) = match &args.what {
         NetCommand::Partition { groups, common } => {
@@ -276,8 +277,8 @@ pub enum FaultSyntaxError {
     Duration(#[from] DurationError),
 }
 
-/// Parses groups such as `1,2` and `3`. Nodes in different groups cannot reach each other. Fails without
-/// groups, or for an invalid node id.
+/// Parses a network partition from groups of node ids, such as `1,2` and `3`. Nodes in different groups cannot reach
+/// each other. Fails if `groups` is empty or a node id cannot be parsed.
 pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxError> {
     if groups.is_empty() {
         return Err(FaultSyntaxError::NoGroups);

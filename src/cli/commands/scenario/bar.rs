@@ -47,6 +47,8 @@ impl ProgressLine {
         tokio::time::sleep(FRAME).await;
     }
 
+    /// Redraws the progress line with the scenario's current step, elapsed time and ack rate. If the output cannot be
+    /// redrawn, prints the step as plain text instead.
     pub fn show(&mut self, snapshot: &ProgressSnapshot) {
         self.count(snapshot);
         let Some(live) = &self.live else {

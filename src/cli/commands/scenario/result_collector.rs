@@ -66,7 +66,8 @@ impl ResultCollector {
         self.report.interrupted = true;
     }
 
-    /// Renders the summary and attaches the warnings and any failure. Prints nothing.
+    /// Returns the outcome of the `scenario` command: the summary of all runs, the warnings and any failure. Prints
+    /// nothing; `printer` only supplies the text style.
     pub fn conclude(self, printer: &Printer) -> Outcome {
         let report = &self.report;
         let text = render::summary::text(report, printer.stdout);

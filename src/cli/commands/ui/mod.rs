@@ -48,7 +48,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     watch(printer, &cluster)
 }
 
-/// Fails if stdout is not a terminal on which the dashboard can be drawn.
+/// Checks that the dashboard can be drawn. Fails unless stdout is a terminal that supports control codes and the output
+/// format is text. `cluster` is used only for the error's hint.
 pub fn need_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Failure> {
     if printer.stdout.live() && printer.format == Format::Text {
         return Ok(());

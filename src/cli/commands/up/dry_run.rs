@@ -7,7 +7,8 @@ use crate::cli::output::outcome::{CommandResult, Outcome};
 use crate::cli::output::render::tables;
 use crate::supervisor::{ClusterDir, DryRun, LaunchRequest, LinkMode, dry_run};
 
-/// Describes what `up` would start. Fails if the request contradicts the stored cluster, or a port is taken.
+/// Describes the cluster that `up` would start, without starting it. Fails if `request` conflicts with the saved
+/// configuration of an existing cluster of that name, or a port is taken.
 pub fn plan(request: &LaunchRequest) -> CommandResult {
     let plan =
         dry_run(&user_dirs(), request).map_err(|error| error.with_advice(&request.cluster))?;

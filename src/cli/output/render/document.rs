@@ -31,7 +31,8 @@ pub fn compact(document: &RawValue) -> Box<RawValue> {
     RawValue::from_string(out).unwrap_or_else(|_| document.to_owned())
 }
 
-/// Marks the search matches in a document. If its only field is `message`, returns only the text.
+/// Formats the JSON document of a search hit for display, and highlights the matches given in `marks`. If the
+/// document's only field is `message`, returns just that field's text.
 pub fn marked(document: &RawValue, marks: &Highlights) -> String {
     plain(document, marks).unwrap_or_else(|| written("", document, (marks, DEEPEST)))
 }

@@ -60,7 +60,8 @@ impl StartProgress {
         progress
     }
 
-    /// Waits for the next frame and draws it. Never returns if there is nothing to draw.
+    /// Waits one animation frame, then redraws the cluster's startup progress. Never returns if there is nothing to
+    /// draw.
     pub async fn tick(&mut self) {
         if self.live.is_none() && self.held.is_none() {
             return std::future::pending().await;
@@ -158,7 +159,8 @@ impl StartProgress {
     }
 }
 
-/// Describes an event in one line; `None` if the event is not printed.
+/// Describes a cluster event in one line of progress output. `None` for a `Stopping` event with no running nodes, which
+/// is not printed.
 pub fn describe(event: &ClusterEvent, style: Style) -> Option<String> {
     Some(match event {
         ClusterEvent::Starting { cluster, nodes, .. } => {

@@ -43,7 +43,7 @@ pub struct Style {
 }
 
 impl Style {
-    /// A style without color that never redraws lines, as for a pipe.
+    /// Returns the output style for pipes and files. It uses no color, and does not update printed lines in place.
     pub fn plain() -> Self {
         Self {
             colored: false,
@@ -52,7 +52,7 @@ impl Style {
         }
     }
 
-    /// A style with color that never redraws lines.
+    /// A style for tests that prints in color. Live terminal updates, such as progress lines, are off.
     #[cfg(test)]
     pub fn colored() -> Self {
         Self {

@@ -86,7 +86,7 @@ pub fn ends(cluster: &str, fault: &ActiveFault) -> String {
     )
 }
 
-/// The command that ends a fault.
+/// Returns the `chronik-dev` command line that the user can run to end `fault`.
 pub fn ending_command(cluster: &str, fault: &ActiveFault) -> String {
     let words = match fault.fault {
         Fault::Process(node, fault) => format!("{} {node}", fault.undo()),

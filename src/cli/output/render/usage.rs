@@ -8,7 +8,8 @@ use super::envelope_of;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
 
-/// Prints clap's message and returns the exit code. With `--json`, usage errors are JSON.
+/// Prints a usage error, or the help or version text, which clap also returns as an `error`. Returns the process exit
+/// code, which is 0 for help and version. With `--json`, usage errors are printed as JSON.
 pub fn print(error: &clap::Error) -> u8 {
     let asked = matches!(
         error.kind(),

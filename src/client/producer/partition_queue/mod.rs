@@ -137,7 +137,8 @@ impl PartitionQueue {
         !self.ready.is_empty() || (!self.open.is_empty() && self.numbering != Numbering::Wanted)
     }
 
-    /// Takes the next batch; it is in flight from now on. `None` if no batch can be sent now.
+    /// Returns the next batch to send, and marks it as in flight. Returns `None` if there is nothing to send, the
+    /// leader is unknown, or the queue must wait for earlier batches or a producer id.
     pub fn take(&mut self) -> Option<&SealedBatch> {
         self.next_broker()?;
         if self.ready.is_empty() {
@@ -207,8 +208,8 @@ impl PartitionQueue {
         self.spent
     }
 
-    /// Whether the queue needs a new producer id. After [`Self::give_up`], this call discards the old id as soon as no
-    /// batch is in flight.
+    /// Whether the queue needs a new producer id before it can send. Has a side effect: if [`Self::give_up`] has made
+    /// the old id unusable, discards that id once no batch is in flight.
     pub fn wants_identity(&mut self) -> bool {
         if self.spent && self.in_flight.is_empty() {
             self.spent = false;

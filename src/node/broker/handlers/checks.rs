@@ -144,8 +144,8 @@ pub fn cluster_operations(requested: bool) -> i32 {
     }
 }
 
-/// The bit field of authorized topic operations (KIP-430): all, because there is no authorizer. `i32::MIN` if the
-/// client has not `requested` them.
+/// Returns the bit field of the operations that a client may perform on a topic (KIP-430). All are allowed, because
+/// there is no authorizer. Returns `i32::MIN` if the client has not `requested` the field.
 pub fn topic_operations(requested: bool) -> i32 {
     if requested {
         COMMON | READ | WRITE | DELETE

@@ -19,7 +19,8 @@ const NO_OFFSET: i64 = -1;
 /// The new log start.
 type Answer = Result<i64, ResponseError>;
 
-/// Deletes records of the partitions that this node leads. Each partition has its own result.
+/// Responds to DeleteRecords: deletes the records before the requested offset in each requested partition. Each
+/// partition has its own result, which is an error if this node is not its leader.
 pub async fn handle(cx: &HandlerContext, request: &DeleteRecordsRequest) -> DeleteRecordsResponse {
     let timeout = bounded_timeout(request.timeout_ms);
     let topics = request.topics.iter().map(async |topic| {

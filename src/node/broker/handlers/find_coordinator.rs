@@ -11,7 +11,8 @@ use crate::node::transactions::TransactionCoordinators;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// Returns the coordinator of each key. Creates the coordinators' internal topic if it is missing.
+/// Returns the coordinator of each consumer group id or transactional id in a FindCoordinator request. Creates the
+/// coordinators' internal topic if it is missing.
 pub async fn handle(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,

@@ -8,7 +8,8 @@ use super::HandlerContext;
 use crate::node::planted_bugs;
 use crate::node::transactions::Producer;
 
-/// Returns an id that no producer has had before, or the next epoch of a transactional producer.
+/// Responds to InitProducerId with a producer id that was never used. A known transactional producer gets its next
+/// epoch instead.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -19,7 +19,8 @@ const ADDS_PARTITION: i16 = 5;
 /// The first version of TxnOffsetCommit whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 4;
 
-/// Adds the group's partition of `__consumer_offsets` to the transaction.
+/// Handles AddOffsetsToTxn: lets the producer commit a consumer group's offsets in its transaction. To do so, adds the
+/// group's partition of `__consumer_offsets` to the transaction.
 pub async fn add(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,

@@ -90,7 +90,8 @@ impl<'a> ClusterView<'a> {
         endpoint(self.spec, node)
     }
 
-    /// The leader of the metadata group; -1 if there is none or it is down.
+    /// The broker that clients see as the controller: the leader of the metadata Raft group. -1 if there is none or it
+    /// is down.
     pub fn controller(&self) -> BrokerId {
         let alive = self.controller.filter(|node| self.is_live(*node));
         alive.map_or(NO_BROKER, broker_id)

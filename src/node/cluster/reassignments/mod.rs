@@ -43,8 +43,9 @@ pub struct NewReplicas {
 }
 
 impl Cluster {
-    /// Starts or cancels a move of a partition's replicas. Returns when the target is stored. Fails if the
-    /// partition is deleted or never had a leader, there is no move to cancel, or `deadline` passes.
+    /// Starts or cancels a move of a partition's replicas. Returns once the change is stored in the cluster metadata,
+    /// without waiting for the move. Fails if the partition is deleted or never had a leader, there is no move to
+    /// cancel, or `deadline` passes.
     pub async fn reassign(&self, new: NewReplicas, deadline: Instant) -> Result<(), ApiError> {
         let (topic, partition) = (new.partition.topic, new.partition.partition);
         let command = match new.replicas {

@@ -393,8 +393,8 @@ enum AcceptLoss {
 }
 
 impl Cluster {
-    /// Reports the state of this node's replicas to a peer that recovers replicas of the same
-    /// groups. If this node leads a group, it also sends the peer all entries again.
+    /// Returns the state of this node's replicas of the Raft groups `ids`. The peer `from` needs it to recover its own
+    /// replicas. For each of these groups that this node leads, also sends the peer all entries again.
     pub async fn answer_recovery(&self, from: NodeId, ids: Vec<GroupId>) -> NodeReplicas {
         let mut reports = BTreeMap::new();
         for id in ids {

@@ -76,12 +76,14 @@ impl RecoveringReplica {
         terms.max().unwrap_or(0)
     }
 
-    /// Computes the term and log end that this replica must reach after losing data, from the log states that the other
-    /// voters have reported.
+    /// Returns the term and log end that this replica must reach to recover from data loss. They are computed from the
+    /// other voters' reports about their logs.
     ///
-    /// Returns `None` until all of them have reported, because a silent voter may be a leader that still counts this
-    /// replica's acks for the lost entries. Unless the Raft group is new, there is a second condition: every majority
-    /// that includes this replica must include another voter that knows where its own log ends.
+    /// Returns `None` until all other voters have reported, because a silent voter may be a leader that still counts
+    /// this replica's acks for the lost entries.
+    ///
+    /// Also returns `None` if too few of them know where their own log ends, unless the Raft group is new. Every
+    /// majority that includes this replica needs one such voter.
     pub fn conclusion(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
         let complete = self.reports.values().filter(|report| report.knows_end());
@@ -119,8 +121,8 @@ impl RecoveringReplica {
         self.reports.values().all(is_learner)
     }
 
-    /// Whether this replica's state or a report from another replica shows that the Raft group has ever had log
-    /// entries.
+    /// Whether the Raft group is known to have had log entries. The evidence is this replica's own state or another
+    /// replica's report.
     pub fn held_entries(&self) -> bool {
         let held = |one: &ReplicaReport| one.last.is_some_and(|last| last.index > 0);
         self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
@@ -167,9 +169,9 @@ impl RecoveringReplica {
         })
     }
 
-    /// Returns the new term in which this replica should make all members voters, to unblock a group that cannot elect
-    /// a leader. Returns `None` unless all other replicas have reported their logs, this log is the most up to date,
-    /// and no member can win an election.
+    /// Decides whether this replica should unblock a Raft group that cannot elect a leader, by making all members
+    /// voters. If so, returns the new term to use. Returns `None` unless all other replicas have reported their logs,
+    /// this log is the most up to date, and no member can win an election.
     ///
     /// No member can win if all logs are empty, a learner has the longest log, or a damaged log lists former voters.
     pub fn term_to_force_voters(&self) -> Option<u64> {

@@ -99,7 +99,8 @@ fn described_member(member: &Member, protocol: Option<&str>) -> DescribedGroupMe
     }
 }
 
-/// Lists the groups that this node coordinates, including those that only hold offsets.
+/// Handles ListGroups: lists the consumer groups that match the request's filters, including those that only hold
+/// offsets. `shards` are the group coordinators on this node.
 pub async fn list<L: StateLog>(
     shards: Vec<Arc<GroupShard<L>>>,
     request: ListGroupsRequest,
@@ -142,7 +143,8 @@ fn listed_groups(coordinator: &Coordinator) -> Vec<ListedGroup> {
     listed.collect()
 }
 
-/// Deletes groups and their offsets. A group that still has members is kept.
+/// Deletes the requested consumer groups and their committed offsets. A group that still has members is kept. `shard`
+/// finds the coordinator of a group id.
 pub async fn delete<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DeleteGroupsRequest,

@@ -37,7 +37,8 @@ pub struct ClientIdentity<'a> {
     pub host: &'a str,
 }
 
-/// Joins a group. If this needs a rebalance, the response is sent at the end of the join phase.
+/// Responds to JoinGroup: adds the client to a consumer group, or lets it rejoin. If this needs a rebalance, returns at
+/// the end of the join phase. `shard` is the group's coordinator, or the error to respond with.
 pub async fn join<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,
@@ -171,7 +172,8 @@ fn joined_member(member: JoinedMember) -> JoinGroupResponseMember {
         .with_metadata(member.metadata)
 }
 
-/// Returns a member's assignment, once the group leader's assignments are stored.
+/// Responds to SyncGroup with the member's partition assignment. Waits until the assignments from the consumer group's
+/// leader are stored. `shard` is the result of looking up the group's coordinator.
 pub async fn sync<L: StateLog>(
     shard: CoordinatorLookup<L>,
     request: SyncGroupRequest,
@@ -229,7 +231,8 @@ fn read_sync(request: SyncGroupRequest) -> Result<SyncRequest, ResponseError> {
     })
 }
 
-/// Renews the session of a member. The error REBALANCE_IN_PROGRESS makes the member rejoin.
+/// Renews the session of a consumer group member. `shard` is the result of looking up the group's coordinator. The
+/// error `REBALANCE_IN_PROGRESS` in the response makes the member rejoin.
 pub async fn heartbeat<L: StateLog>(
     shard: CoordinatorLookup<L>,
     request: HeartbeatRequest,

@@ -33,8 +33,9 @@ enum MetadataState {
 }
 
 impl GroupCoordinators {
-    /// Handles TxnOffsetCommit: stores offsets that take effect when the transaction commits. `verify` asks the
-    /// transaction coordinator whether the group's partition of `__consumer_offsets` is part of the transaction.
+    /// Handles TxnOffsetCommit: stores a consumer group's offsets, which take effect when the transaction commits.
+    /// `verify` asks the transaction coordinator whether the group's partition of `__consumer_offsets` is part of the
+    /// transaction.
     pub async fn commit_in_transaction(
         &self,
         version: i16,
@@ -83,7 +84,8 @@ impl GroupCoordinators {
         }
     }
 
-    /// Handles a request of the group APIs. Returns `None` for any other request.
+    /// Passes a consumer group request, such as JoinGroup or OffsetCommit, to the group's coordinator and returns the
+    /// response. Returns `None` for any other request. `client_id` and `host` identify the client that sent it.
     pub async fn handle(
         &self,
         version: i16,

@@ -39,7 +39,8 @@ const BATCHED_FETCH: i16 = 8;
 /// The first version of OffsetFetch with an error for the whole group.
 const GROUP_ERROR: i16 = 2;
 
-/// Commits offsets. The response is sent when their records are committed in the log.
+/// Stores a consumer group's offsets (OffsetCommit), and returns once they are committed in the coordinator's log.
+/// `shard` is the result of looking up that coordinator. Partitions that are not in `image` get an error code.
 pub async fn commit<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,
@@ -105,8 +106,11 @@ pub fn commit_code(
     }
 }
 
-/// Commits offsets, at once or at the end of a transaction. Fails if an id is invalid, this node is
-/// not the coordinator, the group rejects the committer, or the write fails.
+/// Commits the offsets in `changes` for the consumer group that `request` names. `shard` is the group's coordinator.
+/// With a `transaction`, the offsets take effect only when it commits.
+///
+/// Fails if the group id or instance id is too long, this node is not the coordinator, the group rejects the committer,
+/// or the write fails.
 pub async fn store<L: StateLog>(
     shard: CoordinatorLookup<L>,
     request: &OffsetCommitRequest,
@@ -203,7 +207,8 @@ impl Stability {
     }
 }
 
-/// Returns committed offsets, and -1 for a partition without a committed offset.
+/// Handles OffsetFetch: returns the committed offsets of the requested consumer groups, and -1 for a partition without
+/// one. `shard` finds the coordinator of a group id.
 pub async fn fetch<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     image: &MetadataImage,
@@ -374,7 +379,8 @@ fn partition_offset(index: i32, committed: Option<&OffsetValue>) -> OffsetFetchR
         .with_metadata(Some(text(committed.map_or("", |value| &value.metadata))))
 }
 
-/// Deletes offsets of topics that no member subscribes to.
+/// Handles OffsetDelete: deletes a consumer group's committed offsets for the requested partitions. A partition gets an
+/// error if it is not in the cluster metadata `image`, or if a member subscribes to its topic.
 pub async fn delete<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,

@@ -19,8 +19,11 @@ use crate::node::metadata::MetadataImage;
 /// The first version with the member's id and generation (KIP-447).
 const MEMBERS: i16 = 3;
 
-/// Handles TxnOffsetCommit. `verify` asks the transaction coordinator whether the group's partition
-/// of `__consumer_offsets` is part of the transaction.
+/// Stores a consumer group's offsets as part of a transaction (TxnOffsetCommit). The response has an error code for
+/// each partition.
+///
+/// `verify` asks the transaction coordinator whether the group's partition of `__consumer_offsets` is part of the
+/// transaction. If it fails, nothing is stored.
 pub async fn commit<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,

@@ -163,12 +163,12 @@ impl Coordinator {
         }
     }
 
-    /// The group with this id; `None` if it is unknown or being removed.
+    /// The consumer group with this id; `None` if it is unknown or being removed.
     pub fn group(&self, id: &str) -> Option<&ConsumerGroup> {
         self.groups.get(id).filter(|group| !group.is_dead())
     }
 
-    /// All groups with their ids, including those that are being removed.
+    /// All consumer groups of this coordinator with their ids, including those that are being removed.
     pub fn groups(&self) -> impl Iterator<Item = (&str, &ConsumerGroup)> {
         self.groups.iter().map(|(id, group)| (id.as_str(), group))
     }

@@ -19,7 +19,8 @@ use crate::node::metadata::MetadataImage;
 pub type DeleteResults = Result<Vec<Result<(), ResponseError>>, ResponseError>;
 
 impl Coordinator {
-    /// Handles DeleteGroups: removes an empty group with all its offsets.
+    /// Deletes the consumer group `id` and all its offsets (DeleteGroups). The response to `request` is delivered
+    /// through `effects`. It is an error if the group is unknown or still has members.
     pub fn delete(&mut self, id: &str, request: RequestId, effects: &mut Effects) {
         let removable = match self.group(id) {
             None => Err(ResponseError::GroupIdNotFound),
@@ -51,10 +52,11 @@ impl Coordinator {
         push_in_pieces(id, records, WriteCompletion::Removal { request }, effects);
     }
 
-    /// Handles OffsetDelete for `(topic, partition)` pairs. Returns one result per pair: an error if a member
-    /// subscribes to the topic. Fails as a whole if the group is unknown or has members that are not consumers.
+    /// Handles OffsetDelete: deletes the committed offsets of the consumer group `id` for the given `(topic,
+    /// partition)` pairs. Returns one result per pair: an error if a member subscribes to the topic. Fails as a whole
+    /// if the group is unknown or has members that are not consumers.
     ///
-    /// The request gets its response when the removal is stored, or at once if it fails as a whole.
+    /// `request` gets its response when the removal is stored, or at once if it fails as a whole.
     pub fn delete_offsets(
         &mut self,
         id: &str,
@@ -109,7 +111,8 @@ impl Coordinator {
         );
     }
 
-    /// Removes expired offsets (KIP-211), and groups without members and offsets.
+    /// Removes the committed offsets whose `retention` has expired (KIP-211), and the consumer groups that have neither
+    /// members nor offsets. Queues the log writes in `effects`.
     pub fn expire_offsets(&mut self, retention: Duration, effects: &mut Effects) {
         let now = effects.now;
         self.change_all(|group| expired_of(group, now, retention), effects);
@@ -124,8 +127,8 @@ impl Coordinator {
         }
     }
 
-    /// Returns whether the offsets of deleted topics were last removed ([`Self::purge_topics`]) at the metadata log
-    /// index `applied`.
+    /// Whether [`Self::purge_topics`] last ran at the metadata log index `applied`. If so, there is no need to look for
+    /// the offsets of deleted topics again.
     pub fn is_purged_at(&self, applied: u64) -> bool {
         self.purged_at == Some(applied)
     }

@@ -6,8 +6,8 @@ use crate::node::consumer_groups::records::GroupValue;
 use crate::node::coordinator::ReplayMode;
 
 impl Coordinator {
-    /// Applies an offset commit or deletion from `__consumer_offsets` to the group `id`. A commit creates the group if
-    /// it does not exist.
+    /// Sets or deletes a committed offset of the consumer group `id`, as read from `__consumer_offsets`. A commit
+    /// creates the group if it does not exist. If `mode` is `CatchUp`, also updates the group's timer.
     pub fn replay_offset(
         &mut self,
         id: &str,
@@ -24,7 +24,8 @@ impl Coordinator {
         }
     }
 
-    /// Applies a group metadata record from the log. A `value` of `None` is a tombstone.
+    /// Restores the members and generation of the consumer group `id` from a record in `__consumer_offsets`, and
+    /// creates the group if needed. A `value` of `None` is a tombstone, which clears the group's membership.
     pub fn replay_group(&mut self, id: &str, value: Option<GroupValue>, now: EventTime) {
         match value {
             Some(value) => self.group_or_new(id, now).restore(value, now),
@@ -36,6 +37,7 @@ impl Coordinator {
         }
     }
 
+    /// Returns the consumer group `id`. If it does not exist, first creates it without members.
     pub fn group_or_new(&mut self, id: &str, now: EventTime) -> &mut ConsumerGroup {
         let delay = self.initial_delay;
         self.groups

@@ -14,8 +14,10 @@ use crate::node::coordinator::records::LogRecord;
 use crate::node::planted_bugs;
 
 impl Coordinator {
-    /// Handles JoinGroup. Creates an unknown group if the request has no member id. With a member id, a request for an
-    /// unknown group gets `UnknownMemberId`.
+    /// Handles JoinGroup: lets a member join or rejoin the consumer group `id`. Responses are queued in `effects`.
+    ///
+    /// An unknown group is created if the request has no member id. With a member id, the request gets
+    /// `UnknownMemberId` instead.
     pub fn join(&mut self, id: &str, join: JoinRequest, effects: &mut Effects) {
         if let Err(code) = self.check_member_bytes(&join) {
             return effects.refuse_join(join.request, code, &join.member_id);
@@ -33,7 +35,9 @@ impl Coordinator {
         self.with(id, |group| group.join(join, effects));
     }
 
-    /// Handles `SyncGroup`. An unknown group gets `UnknownMemberId`.
+    /// Passes a SyncGroup request to the consumer group `id`, which responds with the member's assignment once it is
+    /// stored. Responses and log writes are added to `effects`. The response is `UnknownMemberId` if the group does not
+    /// exist.
     pub fn sync(&mut self, id: &str, sync: SyncRequest, effects: &mut Effects) {
         let request = sync.request;
         if self.with(id, |group| group.sync(sync, effects)).is_none() {
@@ -41,8 +45,8 @@ impl Coordinator {
         }
     }
 
-    /// Handles Heartbeat: renews a member's session in the group `id`. Fails if the group or member is unknown, the
-    /// member is fenced or in the wrong generation, or the group is in its join phase or being removed.
+    /// Handles Heartbeat: renews a member's session in the consumer group `id`. Fails if the group is unknown, in its
+    /// join phase or being removed. Also fails if the member is unknown, fenced or in the wrong generation.
     pub fn heartbeat(
         &mut self,
         id: &str,
@@ -58,7 +62,8 @@ impl Coordinator {
         )
     }
 
-    /// Handles LeaveGroup. Returns one result per member. An unknown or fenced member gets an error.
+    /// Handles LeaveGroup: removes `members` from the consumer group `id`. Returns one result per member, which is an
+    /// error if the member is unknown or fenced.
     pub fn leave(
         &mut self,
         id: &str,
@@ -75,7 +80,8 @@ impl Coordinator {
             .unwrap_or_else(|| vec![Err(ResponseError::UnknownMemberId); members.len()])
     }
 
-    /// Handles OffsetCommit. A consumer that assigns partitions to itself may create the group.
+    /// Commits offsets for the consumer group `id`: queues the log write in `effects`, or an error response if the
+    /// commit is rejected. A missing group is created if the consumer assigns partitions to itself.
     pub fn commit(
         &mut self,
         id: &str,

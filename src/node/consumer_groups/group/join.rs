@@ -38,8 +38,8 @@ pub struct JoinRequest {
 }
 
 impl ConsumerGroup {
-    /// Adds or updates a member. If this needs a rebalance, the response is sent at the end of the
-    /// join phase.
+    /// Adds or updates the member that sent a JoinGroup request, and queues the response in `effects`. If a rebalance
+    /// is needed, the response is held back until its join phase ends.
     pub fn join(&mut self, join: JoinRequest, effects: &mut Effects) {
         let request = join.request;
         let member_id = join.member_id.clone();

@@ -13,8 +13,10 @@ pub struct LeavingMember {
 }
 
 impl ConsumerGroup {
-    /// Renews the session of a member. The error REBALANCE_IN_PROGRESS makes the member rejoin. Also fails if
-    /// the member is unknown or fenced, its generation is wrong, or the group is being removed.
+    /// Renews the session of a member. `instance` is the `group.instance.id` of a static member.
+    ///
+    /// Fails with REBALANCE_IN_PROGRESS if the member must rejoin. Also fails if the member is unknown or fenced,
+    /// `generation` is not the current one, or the group is being removed.
     pub fn heartbeat(
         &mut self,
         member_id: &str,
@@ -41,7 +43,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Removes a member. Fails if it is unknown or fenced, or if the group is being removed.
+    /// Removes the member `leaving` from the group, and adds the resulting responses and log writes to `effects`. Fails
+    /// if the member is unknown or fenced, or if the group is being removed.
     pub fn leave(
         &mut self,
         leaving: &LeavingMember,
@@ -119,8 +122,8 @@ impl ConsumerGroup {
         self.try_complete_join(effects);
     }
 
-    /// Removes a member without starting a rebalance. Returns its pending request. `None` if the
-    /// member is unknown.
+    /// Removes the member `id` without starting a rebalance. Returns which of its requests, if any, still awaits a
+    /// response. Returns `None` if the member is unknown.
     pub fn forget_member(&mut self, id: &str) -> Option<super::PendingRequest> {
         let member = self.members.remove(id)?;
         self.unsynced.remove(id);

@@ -45,7 +45,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Restores a member from the log, with a new session that starts at `at`. `order` is its place in the join order.
+    /// Restores a consumer group member from `value`, its stored state in `__consumer_offsets`. Its new session starts
+    /// at `at`. `protocol` names the group's assignment strategy, and `order` is the member's place in the join order.
     pub fn restore(value: MemberValue, protocol: &str, order: u64, at: Instant) -> Self {
         let session_timeout = millis(value.session_timeout_ms);
         Self {
@@ -67,7 +68,8 @@ impl Member {
         }
     }
 
-    /// The member as the group's metadata record stores it.
+    /// Converts this member to the form that is stored in `__consumer_offsets`. `protocol` is the consumer group's
+    /// assignment strategy, and `assignment` holds the member's encoded partitions.
     pub fn value(&self, protocol: &str, assignment: Bytes) -> MemberValue {
         MemberValue {
             id: self.id.clone(),
@@ -109,11 +111,12 @@ impl Member {
         (!waits_for_us).then_some(self.expires)
     }
 
+    /// Extends the member's session, so that it expires one session timeout after `at`.
     pub fn renew_session(&mut self, at: Instant) {
         self.expires = at + self.session_timeout;
     }
 
-    /// Bytes of metadata over all offered strategies.
+    /// The total size in bytes of the metadata that this member sent with its partition assignment strategies.
     pub fn metadata_len(&self) -> usize {
         self.protocols
             .iter()

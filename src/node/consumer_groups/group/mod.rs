@@ -192,7 +192,8 @@ impl ConsumerGroup {
         self.protocol_type.as_deref().unwrap_or_default()
     }
 
-    /// The chosen assignment strategy, if the group is stable.
+    /// The partition assignment strategy that the group has chosen, such as `range`. `None` unless the group is in the
+    /// state `Stable`.
     pub fn stable_protocol(&self) -> Option<&str> {
         self.protocol
             .as_deref()
@@ -243,7 +244,7 @@ impl ConsumerGroup {
         &mut self.offsets
     }
 
-    /// Starts the removal of the group, which must be empty.
+    /// Moves the consumer group to the `Dead` state, which starts its removal. Panics if the group is not empty.
     pub fn mark_dead(&mut self, now: EventTime) {
         assert!(self.is_empty(), "only an empty group is removed");
         self.transition(State::Dead, now);

@@ -128,8 +128,8 @@ impl GroupOffsets {
         all
     }
 
-    /// Whether an offset commit or deletion has ever succeeded in this group, or a transaction has ended in it. The
-    /// coordinator then keeps the group until it expires or is deleted, even without members and offsets.
+    /// Whether this consumer group has ever committed or deleted an offset, or taken part in a transaction that has
+    /// ended. The coordinator then keeps the group until it expires or is deleted, even without members and offsets.
     pub fn was_used(&self) -> bool {
         self.was_used
     }
@@ -208,7 +208,7 @@ impl GroupOffsets {
 }
 
 impl ConsumerGroup {
-    /// Checks whether this client may commit now. If the client is a member, renews its session. Fails for an
+    /// Checks whether `committer` may commit offsets now, and renews its session if it is a member. Fails for an
     /// unknown or fenced member, a wrong generation, or a group that is dead or waits for SyncGroup.
     pub fn check_commit(
         &mut self,
@@ -240,8 +240,9 @@ impl ConsumerGroup {
         }
     }
 
-    /// Checks whether this client may commit offsets in a transaction. Older producers do not say for which
-    /// member they commit. Fails for an unknown or fenced member, a wrong generation, or a dead group.
+    /// Checks whether `committer` may commit offsets in a transaction. Fails for an unknown or fenced member, a wrong
+    /// generation, or a dead group. A commit without a member and generation is allowed, because older producers send
+    /// neither.
     pub fn check_transactional_commit(
         &self,
         committer: CommitIdentity<'_>,

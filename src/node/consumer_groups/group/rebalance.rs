@@ -13,7 +13,8 @@ use super::{
 use crate::node::consumer_groups::limits;
 
 impl ConsumerGroup {
-    /// Starts a rebalance unless a join phase is already running.
+    /// Starts a rebalance, unless the members are already rejoining or the group is being removed. Waiting SyncGroup
+    /// requests get a REBALANCE_IN_PROGRESS response, which is queued in `effects`.
     pub fn prepare(&mut self, effects: &mut Effects) {
         match self.state {
             State::Preparing(_) | State::Dead => return,
@@ -45,7 +46,8 @@ impl ConsumerGroup {
         self.transition(State::Preparing(JoinPhase { until, initial }), now);
     }
 
-    /// Ends the join phase if all members have joined.
+    /// Ends the join phase of a rebalance and starts the next generation, if all members have joined. Adds the
+    /// resulting responses and log writes to `effects`. Does nothing during the initial rebalance delay.
     pub fn try_complete_join(&mut self, effects: &mut Effects) {
         let State::Preparing(JoinPhase { initial: None, .. }) = self.state else {
             return;
@@ -56,7 +58,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Ends the join phase at its deadline, or extends the initial delay if members have joined.
+    /// Ends the join phase of a rebalance; call it when the phase's deadline has passed. If new members joined during
+    /// the initial rebalance delay, extends that delay instead, up to its limit.
     pub fn join_phase_expired(&mut self, effects: &mut Effects) {
         let State::Preparing(join_phase) = &self.state else {
             return;
@@ -146,8 +149,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Among the strategies that all members offer, the one that most members prefer. The oldest
-    /// member decides a tie.
+    /// Returns the name of the partition assignment strategy that most members prefer. Only strategies that all members
+    /// support count, and the oldest member decides a tie. Panics if there is no such strategy.
     pub fn choose_protocol(&self) -> String {
         let mut members: Vec<_> = self.members.values().collect();
         members.sort_by_key(|member| member.order);

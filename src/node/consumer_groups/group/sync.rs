@@ -25,7 +25,9 @@ pub struct SyncRequest {
 }
 
 impl ConsumerGroup {
-    /// Handles SyncGroup: responds with the member's assignment once it is stored, or at once with an error.
+    /// Responds to a SyncGroup request with the member's assignment once the leader's assignments are stored. Responses
+    /// and log writes are added to `effects`. An invalid request, such as one from an unknown member or an old
+    /// generation, gets an error at once.
     pub fn sync(&mut self, sync: SyncRequest, effects: &mut Effects) {
         let request = sync.request;
         if let Err(code) = self.try_sync(sync, effects) {
@@ -104,8 +106,8 @@ impl ConsumerGroup {
     }
 
     /// Answers the waiting SyncGroup requests with each member's part of `assignment`. `result` is the outcome of
-    /// writing the assignment to the log; an error fails the requests and starts a new rebalance. Does nothing if
-    /// another rebalance has already started.
+    /// writing the assignment to the log; an error fails the requests and starts a new rebalance. Does nothing if the
+    /// group no longer waits for the assignment of `generation`.
     pub fn assigned(
         &mut self,
         generation: i32,
@@ -143,7 +145,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Clears all assignments and fails every waiting SyncGroup.
+    /// Clears the partition assignments of all members. For each waiting SyncGroup request, adds a response with the
+    /// error `code` to `effects`.
     pub fn fail_syncs(&mut self, code: ResponseError, effects: &mut Effects) {
         for member in self.members.values_mut() {
             member.assignment.clear();

@@ -39,6 +39,7 @@ pub struct MemberValue {
 }
 
 impl GroupValue {
+    /// Encodes the value of a group metadata record for `__consumer_offsets`, in version 3.
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::versioned(WRITTEN);
         writer.string(&self.protocol_type);
@@ -54,7 +55,8 @@ impl GroupValue {
         writer.finish()
     }
 
-    /// Reads versions 0 to 3. Fails on other versions and on truncated or malformed bytes.
+    /// Decodes the value of a group metadata record in `__consumer_offsets`. Fails if its version is not 0 to 3, or the
+    /// bytes are truncated or malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;

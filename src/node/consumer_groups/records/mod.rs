@@ -36,8 +36,8 @@ const OFFSET_KEYS: std::ops::RangeInclusive<i16> = 0..=1;
 const GROUP_KEY: i16 = 2;
 
 impl Key {
-    /// Decodes the key of a `__consumer_offsets` record. An unknown version yields `Foreign`. Fails if the key is
-    /// truncated or malformed.
+    /// Decodes the key of a `__consumer_offsets` record. Returns [`Self::Foreign`] if the key's version marks it as
+    /// neither an offset commit nor group metadata. Fails if the key is truncated or malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;
@@ -69,7 +69,7 @@ pub fn subscribed_topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
     (0..count).map(|_| reader.string()).collect()
 }
 
-/// Encodes the key of the `__consumer_offsets` record that holds a group's offset for a partition.
+/// Encodes the key of the `__consumer_offsets` record that holds a consumer group's committed offset for a partition.
 pub fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
     let mut writer = Writer::versioned(*OFFSET_KEYS.end());
     writer.string(group);

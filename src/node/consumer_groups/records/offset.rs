@@ -30,6 +30,7 @@ pub struct OffsetValue {
 }
 
 impl OffsetValue {
+    /// Encodes this committed offset as the value of a record in `__consumer_offsets`.
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::versioned(WRITTEN);
         writer.i64(self.offset);

@@ -13,10 +13,11 @@ use crate::node::coordinator::{CoordinatorShard, StateLog, limits};
 pub type GroupShard<L> = CoordinatorShard<Coordinator, L>;
 
 impl<L: StateLog> GroupShard<L> {
-    /// Runs a request that changes the log, and waits until the change is committed.
+    /// Runs `request`, such as an offset commit, on the consumer group coordinator. Waits until its write to the log is
+    /// committed.
     ///
-    /// A write that timed out may still succeed, so the client gets a retriable error. Also fails if
-    /// this node is not the active coordinator or rejects the request.
+    /// Fails if this node is not the active coordinator, the request is rejected, or the write times out. The timeout
+    /// error is retriable, because the write may still succeed.
     pub async fn write(
         &self,
         request: impl FnOnce(&mut Coordinator, RequestId, &mut Effects) + Send,

@@ -10,13 +10,14 @@ use super::RecordError;
 pub struct Writer(Vec<u8>);
 
 impl Writer {
-    /// Starts a buffer with the version of the record.
+    /// Creates a writer for a record's key or value, and writes the schema `version` as the first two bytes.
     pub fn versioned(version: i16) -> Self {
         let mut writer = Self::default();
         writer.i16(version);
         writer
     }
 
+    /// Writes `value` as one byte.
     pub fn i8(&mut self, value: i8) {
         self.0.push(value.cast_unsigned());
     }

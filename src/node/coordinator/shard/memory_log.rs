@@ -123,7 +123,8 @@ impl MemoryLog {
         base
     }
 
-    /// Removes all batches before an offset, with their tombstones, as compaction could.
+    /// Simulates compaction: removes all batches that lie entirely before the offset `upto`, including their
+    /// tombstones.
     pub fn compact(&self, upto: i64) {
         self.batches
             .lock()

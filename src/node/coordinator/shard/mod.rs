@@ -99,9 +99,11 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.with_active(|active| active.apply(request))
     }
 
-    /// Runs a request whose response must include every earlier change. A coordinator whose process
-    /// was paused may not know yet that another node has replaced it, so a majority has to confirm
-    /// its leadership first. Fails without that confirmation, or while the log is loading.
+    /// Runs `request` on the coordinator's state after a majority has confirmed that this node still leads. Fails
+    /// without that confirmation, or while the log is loading.
+    ///
+    /// Use this if the response must include every earlier change: a coordinator that was paused may not know yet that
+    /// it was replaced.
     pub async fn execute_confirmed<R>(
         &self,
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,

@@ -17,8 +17,8 @@ impl MetricFamilies {
         self.add_all(name, help, [([], value)]);
     }
 
-    /// Adds gauges or counters that differ in their labels. Sorts them, so that each scrape has the
-    /// same order.
+    /// Adds the metric `name` with one sample per set of labels. It is a counter if `name` ends in `_total`, and a
+    /// gauge otherwise. The samples are sorted, so that each scrape has the same order.
     pub fn add_all<const N: usize>(
         &mut self,
         name: &str,
@@ -52,7 +52,7 @@ impl MetricFamilies {
         self.push(kind, name, help, metrics.collect());
     }
 
-    /// Adds histograms that differ in their labels.
+    /// Adds the histogram metric `name`, with one series for each set of labels in `samples`.
     pub fn add_histograms<const N: usize>(
         &mut self,
         name: &str,

@@ -134,7 +134,7 @@ impl Campaign {
     }
 
     /// Postpones this node's campaign if another node is a candidate in `term`, so as not to depose the winner. Does so
-    /// once per term.
+    /// once per term. `jitter` is a random number between 0 and 1 that lengthens the pause.
     ///
     /// Another node is a candidate if this node has not campaigned in `term`, and `term` is above `confirmed_term`, the
     /// last term whose election is over.
@@ -178,8 +178,8 @@ impl Campaign {
         self.decide_at = Some(pause + POSITION_TIMEOUT);
     }
 
-    /// Postpones the first election after the failure of a leader. Must be called before
-    /// [`Self::start_exchange`].
+    /// Postpones the first election after a leader failure until `now + delay`. Does nothing if `view` shows that the
+    /// last leader is unknown or has restarted. Must be called before [`Self::start_exchange`].
     pub fn delay(&mut self, now: Instant, view: &VoterView<'_>, delay: Duration) {
         if !delay.is_zero()
             && self.decide_at.is_none()
@@ -190,7 +190,10 @@ impl Campaign {
     }
 
     /// Starts the wait for the other voters' last log positions, which this node needs to decide whether to campaign.
-    /// Call this when the leader is lost. If the wait has already started, its deadline stays the same.
+    /// Call this when the leader is lost.
+    ///
+    /// The timeout depends on whether `view` knows a previous leader. If the wait has already started, its deadline
+    /// stays the same.
     pub fn start_exchange(&mut self, now: Instant, view: &VoterView<'_>) {
         let exchange = match view.leader {
             LastLeader::Unknown => FIRST_EXCHANGE,
@@ -223,8 +226,8 @@ impl Campaign {
     /// Schedules this node's Raft campaign. Does nothing until all reachable voters have sent their last log positions,
     /// or the wait for them has timed out. `end` is this node's last log position.
     ///
-    /// If a reachable voter has a longer log, this node waits and then compares again. Its campaign could not win, and
-    /// would only raise the term that the other voter has to exceed.
+    /// If a reachable voter has a longer log, a campaign could not win and would only raise the term. This node then
+    /// compares again after a delay, which is lengthened by the fraction `jitter`.
     pub fn decide(
         &mut self,
         now: Instant,
@@ -284,7 +287,7 @@ impl Campaign {
         self.pending_until.is_some_and(|until| now < until)
     }
 
-    /// When the election task has to check this group again.
+    /// The time at which this node must next check whether to start an election in the campaign's Raft group.
     pub fn wake_at(&self) -> Instant {
         let decide_at = self
             .decide_at

@@ -92,7 +92,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// Applies the command to `image`. `at` is its index in the metadata log.
+    /// Changes the cluster metadata in `image` as this command specifies, for example by creating a topic. Returns the
+    /// result of the change, or why it was rejected. `at` is the command's index in the metadata log.
     pub fn apply(self, image: &mut MetadataImage, at: u64) -> MetadataOutcome {
         match self {
             Self::CreateTopic {

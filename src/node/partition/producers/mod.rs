@@ -131,8 +131,8 @@ impl Default for ProducerTable {
 }
 
 impl ProducerTable {
-    /// Checks the sequence number of a batch before it is appended. Fails if the producer epoch is stale or the
-    /// sequence number is out of order.
+    /// Returns whether the batch `key` is new or a duplicate, based on its sequence numbers. Fails if the producer
+    /// epoch is stale or the sequence number is out of order.
     ///
     /// `in_flight` lists the batches that are proposed but not applied yet, oldest first. An unknown producer with an
     /// id below `forgotten` need not start at sequence 0, because its earlier records may have been deleted.
@@ -188,8 +188,7 @@ impl ProducerTable {
     /// Returns whether data loss can explain a gap in a producer's sequence numbers before the batch `key`. `loss` is
     /// the first lost offset.
     ///
-    /// That is the case if the producer's last known batch is below that offset, and the producer has not already
-    /// advanced past `key`.
+    /// True if the producer's last known batch is below `loss`, and the producer has not already advanced past `key`.
     pub fn may_have_lost_batches(&self, key: &BatchKey, loss: i64) -> bool {
         self.by_id.get(&key.producer).is_some_and(|known| {
             let last = known.batches.back();
@@ -224,7 +223,8 @@ impl ProducerTable {
         }
     }
 
-    /// Adds an appended batch to the table.
+    /// Remembers the sequence numbers and base offset of an appended batch, so that a retry is recognized as a
+    /// duplicate. Only the last `BATCHES_KEPT` batches of each producer are kept.
     pub fn note(&mut self, key: &BatchKey, base_offset: i64) {
         let producer = self.active(key.producer, key.epoch);
         if producer.epoch != key.epoch {
@@ -245,7 +245,8 @@ impl ProducerTable {
         self.active(header.producer_id, header.producer_epoch);
     }
 
-    /// Stores the timestamp of a batch that was added, for DescribeProducers.
+    /// Stores the batch's largest timestamp as its producer's last timestamp, which DescribeProducers reports. Does
+    /// nothing for an unknown producer.
     pub fn note_timestamp(&mut self, header: &BatchHeader) {
         if let Some(producer) = self.by_id.get_mut(&header.producer_id) {
             producer.last_timestamp = header.max_timestamp;
@@ -312,7 +313,8 @@ impl ProducerTable {
         }
     }
 
-    /// Reads the output of [`Self::encode_idle_times`]. Fails if it is truncated.
+    /// Restores the time since which each producer in the table has been idle. `bytes` holds the output of
+    /// [`Self::encode_idle_times`]. Fails if `bytes` is truncated.
     pub fn decode_idle_times(&mut self, bytes: &mut Bytes) -> io::Result<()> {
         for producer in self.by_id.values_mut() {
             producer.idle_since = bytes.try_get_i64()?;

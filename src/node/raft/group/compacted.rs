@@ -34,8 +34,9 @@ enum CompactedRequest {
 type InstallResult = Result<SnapshotResponse<TypeConfig>, Box<dyn Error + Send + Sync>>;
 
 impl RaftGroup {
-    /// Installs a snapshot from the leader in a separate task, so that a closed connection cannot leave it half
-    /// installed. Fails if the group is shutting down, or the snapshot cannot be copied or stored.
+    /// Installs a snapshot from the Raft leader; `vote` identifies that leader and its term. Runs in a separate task,
+    /// so that a closed connection cannot leave the snapshot half installed. Fails if the Raft group is shutting down,
+    /// or the snapshot cannot be copied or stored.
     pub async fn install_in_task(
         self: &Arc<Self>,
         vote: Vote,
@@ -109,8 +110,8 @@ impl RaftGroup {
         answer.await.map_err(io::Error::other)
     }
 
-    /// Answers another replica that copies this replica's compacted segments. Fails if the request is
-    /// malformed or the segment cannot be read.
+    /// Lets another replica copy this replica's compacted segments. Returns the list of segments or a chunk of one, as
+    /// the request in `payload` asks. Fails if the request is malformed or the segment cannot be read.
     pub async fn handle_compacted_request(&self, payload: Bytes) -> io::Result<Bytes> {
         let log = self.log.clone();
         match codec::decode(payload)? {

@@ -7,8 +7,8 @@ use crate::model::NodeId;
 use crate::node::raft::types::{self, Vote};
 
 impl RaftGroup {
-    /// Called when a peer has reconnected. If this node leads the group, it sends entries and the
-    /// commit index at once, without backoff. A restarted follower does not know the commit index.
+    /// Sends entries and the commit index to a reconnected `peer` at once, without backoff. A restarted follower does
+    /// not know the commit index. Does nothing unless this node leads the Raft group.
     pub async fn on_peer_reconnect(&self, peer: NodeId) {
         if self.status().leads {
             // These calls fail only if the group is shutting down.

@@ -184,8 +184,9 @@ impl RaftGroup {
         tokio::time::timeout(RPC_TIMEOUT, waited).await.is_ok() && have_all()
     }
 
-    /// Applies `change` to the Raft membership and waits until it is committed. Fails if the current membership is not
-    /// `members`, this node no longer leads in `term`, or the group has stopped.
+    /// Adds or removes learners, or replaces the voters, as `change` says. Waits until the new membership is committed.
+    /// Fails if the current membership is not `members`, this node no longer leads in `term`, or the Raft group has
+    /// stopped.
     ///
     /// The caller must not cancel this future (see [`RaftGroup::begin_call`]).
     pub async fn change_members(

@@ -134,8 +134,8 @@ impl Default for GroupEvents {
 }
 
 impl RaftGroup {
-    /// Starts this node's replica of a Raft group on `log`. Fails if the newest snapshot cannot be restored or openraft
-    /// does not start.
+    /// Starts this node's replica of a Raft group. The replica stores its entries in `log` and passes committed ones to
+    /// `applier`. Fails if the newest snapshot cannot be restored or openraft does not start.
     pub async fn start(
         id: GroupId,
         members: GroupMembership,
@@ -186,8 +186,8 @@ impl RaftGroup {
         self.id
     }
 
-    /// The voters in the newest membership of the log. If the log has none, the nodes that have a
-    /// replica according to metadata.
+    /// Returns the nodes that vote in this Raft group, according to the newest membership entry in its log. Without
+    /// such an entry, returns the nodes that have a replica according to the cluster metadata.
     pub fn voters(&self) -> Voters {
         let nodes: Vec<NodeId> = self.nodes().all().collect();
         let metrics = self.raft.server_metrics();
@@ -206,7 +206,8 @@ impl RaftGroup {
         Arc::clone(&self.nodes.read().expect("no holder panics"))
     }
 
-    /// Replaces the replica nodes after a metadata change.
+    /// Updates the stored list of the nodes that host this Raft group, after the cluster metadata has changed. Does not
+    /// change the Raft membership.
     pub fn set_nodes(&self, nodes: ReplicaNodes) {
         *self.nodes.write().expect("no holder panics") = Arc::new(nodes);
     }
@@ -224,8 +225,8 @@ impl RaftGroup {
         *self.status.borrow()
     }
 
-    /// The term of the stored vote when this process started. The elections of this term and of
-    /// earlier terms are over, so the election task does not wait for their leaders.
+    /// The Raft term that this replica had on disk when the process started. Elections up to this term are over, so the
+    /// node does not wait for their winners.
     pub fn first_term(&self) -> u64 {
         self.first_term
     }
@@ -307,8 +308,8 @@ impl RaftGroup {
         (*open == AcceptsCalls::Yes).then_some(CallGuard { _held: open })
     }
 
-    /// The index that must be applied before a read, confirmed by a majority (ReadIndex). Fails with
-    /// `NotLeader` if leadership is not confirmed, and with `Lost` on a timeout or shutdown.
+    /// Returns the log index that must be applied before a read is up to date (Raft's ReadIndex). Fails with
+    /// `NotLeader` unless a majority confirms that this node leads, and with `Lost` on a timeout or shutdown.
     pub async fn read_index(&self) -> Result<u64, WriteError> {
         let guard = self.begin_call().await.ok_or(WriteError::Lost)?;
         self.read_index_for(&guard).await
@@ -358,7 +359,7 @@ impl RaftGroup {
         committed.map_or(0, |id| id.index())
     }
 
-    /// The index of the last applied entry.
+    /// The index of the last Raft entry that this replica has applied; 0 if it has applied none.
     pub fn applied(&self) -> u64 {
         let metrics = self.raft.data_metrics();
         let applied = metrics.borrow_watched().last_applied;
@@ -424,7 +425,7 @@ impl RaftGroup {
 pub struct ReplicationProgress(WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>);
 
 impl ReplicationProgress {
-    /// Waits until the replication progress changes; `false` if the group has ended.
+    /// Waits until the replication progress changes. Returns `false` if the Raft group has shut down.
     pub async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }

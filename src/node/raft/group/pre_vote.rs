@@ -105,7 +105,8 @@ impl RaftGroup {
         peers.peers.get(&node).filter(|_| reached)?.boot
     }
 
-    /// Responds whether this replica would vote for the candidate. Fails if the request is malformed.
+    /// Returns the encoded response to a Raft pre-vote request: whether this replica would vote for the sender. Fails
+    /// if the request cannot be decoded.
     pub fn handle_pre_vote(&self, request: Bytes) -> io::Result<Bytes> {
         let (candidate, end): (u64, Option<LogPosition>) = codec::decode(request)?;
         let is_up_to_date = end >= self.log().state().last && self.recovery().allows_vote(end);

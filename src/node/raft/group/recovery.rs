@@ -38,8 +38,8 @@ pub enum RecoveryState {
 }
 
 impl RecoveryState {
-    /// Whether the replica may neither vote nor acknowledge entries until the other voters have reported where
-    /// their logs end.
+    /// Whether this replica must first learn where the other voters' logs end, because its own log is empty or damaged.
+    /// Until then, it may neither vote nor acknowledge entries.
     pub fn needs_reports(self) -> bool {
         matches!(self, Self::Empty | Self::Damaged)
     }
@@ -77,7 +77,8 @@ impl RaftGroup {
         self.log.state().last.is_some() && self.recovery() == RecoveryState::Complete && is_voter()
     }
 
-    /// Whether this replica may vote for a candidate of `term` whose log ends at `last`.
+    /// Whether this replica may vote for a candidate of `term` whose log ends at `last`. Returns false if this replica
+    /// may have lost entries that the candidate lacks.
     pub fn may_vote_for(&self, term: u64, last: Option<LogPosition>) -> bool {
         match self.recovery() {
             RecoveryState::Empty => {

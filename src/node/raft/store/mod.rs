@@ -186,8 +186,8 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
     }
 }
 
-/// Starts a write to the storage and waits until it is synced. Fails if the write or the sync fails,
-/// or the storage is closed.
+/// Calls `write` to start a storage write, and waits until the data is synced. `write` must pass the callback that it
+/// receives on to the storage. Fails if the write or the sync fails, or the storage is closed.
 pub async fn synced(write: impl FnOnce(OnSynced) -> io::Result<()>) -> io::Result<()> {
     let (sender, result) = oneshot::channel();
     // Sending fails if the receiver was dropped, which happens when the group shuts down.

@@ -56,7 +56,8 @@ pub struct AggregationRequest {
 }
 
 impl AggregationRequest {
-    /// Parses the `aggs` of a request. Fails if they are invalid or nested too deeply.
+    /// Parses the `aggs` object of a search request. Fails if an aggregation is unknown, malformed or nested too
+    /// deeply.
     pub fn new(requested: &Value) -> Result<Self, SearchError> {
         let mut requested = requested.clone();
         let mut columns = BTreeMap::new();
@@ -165,8 +166,9 @@ impl AggregationRequest {
     }
 }
 
-/// Merges intermediate results of the requested aggregations; `None` if `parts` is empty. Fails if the
-/// request is invalid, a part cannot be decoded, or a memory or bucket limit is exceeded.
+/// Merges the partial aggregation results `parts` into one; `None` if there are none. `requested` is the request's
+/// `aggs` JSON, and `at` selects the length to which term lists are cut. Fails if `requested` cannot be parsed, a part
+/// cannot be decoded, or a memory or bucket limit is exceeded.
 pub fn joined(
     parts: Vec<SerializedAggregations>,
     requested: &Value,
@@ -192,8 +194,8 @@ fn merged(
     Ok(all)
 }
 
-/// Merges the results of all partitions into the final result. Fails if the request is invalid, a part cannot
-/// be decoded, or a memory or bucket limit is exceeded.
+/// Merges the aggregation results of all partitions into the final result. `requested` is the JSON that defines the
+/// aggregations. Fails if that cannot be parsed, a part cannot be decoded, or a memory or bucket limit is exceeded.
 pub fn conclude(
     parts: Vec<SerializedAggregations>,
     requested: &Value,

@@ -47,8 +47,8 @@ impl QueryFastPath {
         }
     }
 
-    /// Counts the hits in `segment` without iterating over them. Returns `None` if the query does not allow that. Fails
-    /// if the index is unreadable.
+    /// Counts the hits in `segment` without iterating over them. `weight` is the query as tantivy prepared it for this
+    /// search. Returns `None` if this kind of query has no such shortcut. Fails if the index is unreadable.
     pub fn count(
         self,
         weight: &dyn Weight,

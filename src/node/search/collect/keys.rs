@@ -58,7 +58,8 @@ impl SortKeyReader {
         keys.any(|(source, _)| matches!(source, SortKeySource::Score))
     }
 
-    /// Encodes a score as a sort value.
+    /// Converts a relevance score into a sort value: the class `Number`, and a `u64` that sorts in the same order as
+    /// the score.
     pub fn score(score: Score) -> (ValueClass, u64) {
         (ValueClass::Number, f64::from(score).to_u64())
     }
@@ -94,7 +95,8 @@ impl SortKeyReader {
         ordering.unwrap_or(Ordering::Equal)
     }
 
-    /// Builds the hit for a document. Fails if a sort value cannot be read from its column.
+    /// Builds the search hit for `doc`, with its record offset, score and sort values. `sort_values` holds the
+    /// document's encoded value for each criterion in `sort`. Fails if a value cannot be read from the index.
     pub fn hit(
         &self,
         doc: DocId,

@@ -41,8 +41,8 @@ pub struct SearchScope<'a> {
     pub log_start: i64,
 }
 
-/// Runs a query on the index splits of a partition. Fails if the query is invalid or exceeds a limit, a split
-/// cannot be read, or the deadline passes.
+/// Searches one partition and returns its hits and aggregations. `scope` lists the parts (splits) of its index. Fails
+/// if the query cannot be compiled or exceeds a limit, a split cannot be read, or the deadline `until` passes.
 pub fn search_splits(
     scope: &SearchScope<'_>,
     query: &SearchQuery,

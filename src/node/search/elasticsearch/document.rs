@@ -14,8 +14,8 @@ use super::{Reply, SOON, SearchApi, now_ms, topics};
 use crate::node::search::fan_out::Shard;
 use crate::node::search::{Document, DocumentsRequest};
 
-/// Returns one record, or status 404 if it does not exist. Fails on an invalid parameter, a topic that is
-/// unknown or not searchable, or a failed read.
+/// Responds to an Elasticsearch request for one document by id. Returns the Kafka record with that id, or status 404 if
+/// there is none. Fails on an invalid parameter, a topic that is unknown or not searchable, or a failed read.
 pub async fn document(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "_source, _source_includes, _source_excludes, preference, realtime, refresh";
     let params = Params::read(request.line(), &[known])?;

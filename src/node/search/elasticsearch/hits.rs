@@ -120,7 +120,8 @@ pub struct HitBody {
     pub source: Option<Box<RawValue>>,
 }
 
-/// Builds the `hits` object of a response. `documents` is keyed by shard index and offset.
+/// Builds the `hits` object of a search response from the hits in `page`. `documents` has their contents, by shard
+/// index and offset; a hit without a document is left out. `found` has each shard's results, for the total count.
 pub fn hits(
     shards: &[Shard],
     page: Vec<ShardHit>,

@@ -29,7 +29,8 @@ const FETCH_TIME: Duration = Duration::from_secs(2);
 /// Maximum time that a finished search waits for a thread that writes the response as JSON.
 const WRITE_TIME: Duration = Duration::from_secs(10);
 
-/// Handles `GET|POST /{topics}/_search`. Fails on an invalid request, or as [`run`] does.
+/// `GET|POST /{topics}/_search`: searches the topics and returns the results as JSON. Fails if the request cannot be
+/// parsed, a topic cannot be searched, the node is overloaded, or too many partitions fail (see [`run`]).
 pub async fn search(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = search_params(request.line())?;
     let search = search_request(&request.json()?, &params, now_ms())?;

@@ -39,9 +39,11 @@ impl MissingTopicsPolicy {
     }
 }
 
-/// The searchable topics for `names`, sorted by name. Without names, all searchable topics. A name
-/// without a wildcard causes an error if its topic does not exist or is not searchable. With
-/// `ignore_unavailable` the name is ignored instead.
+/// Returns the searchable topics that match `names`, sorted by name. `names` is a comma-separated list of names and `*`
+/// patterns; `None` matches all topics.
+///
+/// Fails if the list has more than `MAX_NAMES` items. Unless `missing` allows it, also fails if nothing matches, or if
+/// a topic named without a wildcard is unknown or not searchable.
 pub fn resolve(
     api: &SearchApi,
     names: Option<&str>,

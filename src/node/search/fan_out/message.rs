@@ -204,8 +204,10 @@ fn found(
 }
 
 impl NodeResponse {
-    /// Encodes the response, or an error if it exceeds `MAX_BYTES`. Large responses are encoded on a search thread.
-    /// Fails if no such thread is free before `until`.
+    /// Encodes this search response for the requesting node. If it exceeds `MAX_BYTES`, the returned bytes hold an
+    /// error response instead.
+    ///
+    /// Large responses are encoded on a thread of `search`. Fails if no thread is free before `until`.
     pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, PeerError> {
         let mut responses = self.responses.iter().flatten();
         let is_small = responses.all(|response| match response {

@@ -83,8 +83,8 @@ pub struct FetchedDocuments {
 
 /// Sends search requests to partitions on any node.
 impl Search {
-    /// Runs a query on the leader of each shard. A shard fails if its leader is unknown, unreachable or
-    /// returns an error.
+    /// Runs `query` on the leader of each shard (partition), and returns each shard's hits or failure. `until` is the
+    /// deadline. A shard fails if its leader is unknown, unreachable or returns an error.
     pub async fn find_in_shards(
         &self,
         shards: &[Shard],
@@ -99,8 +99,8 @@ impl Search {
         })
     }
 
-    /// Requests the field types of each shard from its leader. A shard fails if its leader is unknown, unreachable or
-    /// returns an error.
+    /// Requests the field types of each shard (partition) from its leader. A shard fails if its leader is unknown,
+    /// returns an error, or does not respond by the deadline `until`.
     pub async fn mappings(&self, shards: &[Shard], until: Instant) -> ShardResults<FieldTypes> {
         let responses = self.request(shards, ShardRequest::FieldTypes, until).await;
         only(responses, |response| match response {
@@ -110,8 +110,8 @@ impl Search {
     }
 
     /// Returns the index statistics of each shard. `request` is [`ShardRequest::Stats`], or
-    /// [`ShardRequest::FreshStats`] to index the latest records first. A shard fails as in
-    /// [`Self::find_in_shards`].
+    /// [`ShardRequest::FreshStats`] to index the latest records first. A shard fails if its leader is unknown, returns
+    /// an error, or does not respond by `until`.
     pub async fn index_stats(
         &self,
         shards: &[Shard],
@@ -125,8 +125,9 @@ impl Search {
         })
     }
 
-    /// Fetches the documents of a page of hits; the keys of `wanted` are indexes into `shards`. Failed shards are
-    /// listed in the result. Fails with `TooMuch` if the page exceeds [`PAGE_BYTES`] or a shard's limit.
+    /// Fetches the documents for one page of search hits, by the deadline `until`. The keys of `wanted` are indexes
+    /// into `shards`. Failed shards are listed in the result. Fails with `TooMuch` if the page exceeds [`PAGE_BYTES`]
+    /// or a shard's limit.
     pub async fn fetch_page(
         &self,
         shards: &[Shard],
@@ -223,7 +224,8 @@ impl Search {
         results
     }
 
-    /// Waits until a condition is true. Checks it after each change of leaders or peers.
+    /// Waits until `condition` is true or this node shuts down. Checks it again whenever a leader or the state of a
+    /// peer changes.
     pub async fn wait_for(&self, condition: impl Fn() -> bool) {
         let mut leaders = self.cluster.watch_leaders();
         let mut peers = self.cluster.links().peers();
@@ -359,8 +361,8 @@ fn add_to_page(bytes: &mut usize, documents: &[Document]) -> Result<(), SearchEr
 }
 
 impl Search {
-    /// Handles a search request from a peer. Fails if the request cannot be decoded, or the response cannot
-    /// be encoded in time.
+    /// Searches this node's partitions for another node, and returns the encoded results. `payload` is the encoded
+    /// request. Fails if it cannot be decoded, or the response cannot be encoded in time.
     pub async fn answer(self, payload: Bytes) -> Result<Bytes, PeerError> {
         let request: NodeRequest = link::decode(&payload)?;
         let response = request.run(&self).await;

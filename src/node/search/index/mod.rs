@@ -89,7 +89,7 @@ pub enum DiskState {
 
 impl PartitionIndex {
     /// Creates the search index of a partition, stored in the directory `home`. Existing index files are not loaded
-    /// yet.
+    /// yet. `aborted` identifies the records of aborted transactions in `log`.
     pub fn new(group: GroupId, log: GroupLog, aborted: AbortedTransactions, home: PathBuf) -> Self {
         Self {
             group,
@@ -108,7 +108,7 @@ impl PartitionIndex {
         self.log.is(log)
     }
 
-    /// Records an indexing error for `status`; `None` clears it.
+    /// Records that indexing failed with `error`, so that the node's status shows it. `None` clears the error.
     pub fn set_failure(&self, error: Option<&IndexError>) {
         let mut retry = self.retry.lock().expect("no holder panics");
         retry.record_attempt("index the records", error.map(|error| (self.group, error)));
@@ -145,6 +145,7 @@ impl PartitionIndex {
         self.log.log_start()
     }
 
+    /// The splits (index segments) that currently make up this search index.
     pub fn splits(&self) -> Vec<Arc<Split>> {
         self.split_set().splits().to_vec()
     }
@@ -161,9 +162,11 @@ impl PartitionIndex {
         u64::try_from(missing.end - missing.start).unwrap_or(0)
     }
 
-    /// Loads the index's splits (its parts on disk) that contain only offsets before `below`. Loading happens on the
-    /// first call, and again after a search could not read a split. Every call also deletes the splits before the log
-    /// start offset.
+    /// Loads the search index's splits (its parts on disk) that contain only offsets before `below`. `guard` is the
+    /// indexing lock, and remembers whether they are loaded.
+    ///
+    /// Loading happens on the first call, and again after a search could not read a split. Every call also deletes the
+    /// splits before the log start offset.
     pub fn prepare(&self, guard: &mut IndexingGuard, below: i64) {
         if self.is_suspect.swap(false, Ordering::Relaxed) {
             tracing::error!(group = %self.group, "a search could not read a split; checking all splits");
@@ -327,6 +330,7 @@ impl PartitionIndex {
         self.split_set().drop_in_memory();
     }
 
+    /// The size of the parts of this search index that are not written to disk yet.
     pub fn in_memory_bytes(&self) -> u64 {
         let splits = self.splits();
         let young = splits.iter().filter(|split| !split.is_sealed());

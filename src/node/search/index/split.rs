@@ -45,7 +45,7 @@ pub struct SplitMeta {
 }
 
 impl SplitMeta {
-    /// Describes an empty index split at offset `first`.
+    /// Describes an empty split (a part of a partition's search index) that starts at offset `first`.
     pub fn starting_at(first: i64) -> Self {
         Self {
             first,
@@ -223,7 +223,8 @@ impl Split {
         (self.content.records > 0).then_some((&self.searcher, segment))
     }
 
-    /// Whether the split may have values of `field` to sort by. Always true unless it is a JSON path or a header.
+    /// Whether this part of the search index may have values of `field` to sort by. Always true unless `field` is a
+    /// JSON path or a record header.
     pub fn has_field(&self, field: &Field) -> bool {
         match field {
             Field::Path(path) | Field::Keyword(path) => self.content.kinds.contains_key(path),

@@ -116,7 +116,8 @@ fn wildcards(pattern: &str) -> (String, String) {
 }
 
 impl SplitCompiler<'_> {
-    /// Compiles a prefix query. Fails on a numeric or date field, an exceeded limit or an unreadable index.
+    /// Compiles a query for the terms in `field` that start with `prefix`. Fails on a numeric or date field, an
+    /// exceeded limit or an unreadable index.
     pub fn prefix(&mut self, field: &IndexedField, prefix: &str) -> Result<Box<dyn Compiled>> {
         let wanted = WordPattern {
             prefix: prefix.to_owned(),
@@ -125,7 +126,8 @@ impl SplitCompiler<'_> {
         self.expand(field, &wanted)
     }
 
-    /// Compiles a wildcard query. Fails if the pattern is too large, or as [`Self::prefix`] does.
+    /// Compiles a query for the words in `field` that match the wildcard `pattern`. Fails on a numeric or date field, a
+    /// pattern that is too large, an exceeded search limit or an unreadable index.
     pub fn wildcard(&mut self, field: &IndexedField, pattern: &str) -> Result<Box<dyn Compiled>> {
         check_length(pattern)?;
         let (prefix, expression) = wildcards(pattern);
@@ -133,7 +135,8 @@ impl SplitCompiler<'_> {
         self.expand(field, &WordPattern { prefix, pattern })
     }
 
-    /// Compiles a regexp query. Fails if the pattern is invalid or too large, or as [`Self::prefix`] does.
+    /// Compiles a regexp query. Fails if the pattern has a syntax error or is too large. Also fails on a numeric or
+    /// date field, an exceeded limit or an unreadable index.
     pub fn regexp(&mut self, field: &IndexedField, pattern: &str) -> Result<Box<dyn Compiled>> {
         check_length(pattern)?;
         let wanted = WordPattern {

@@ -31,8 +31,9 @@ fn term(term: Term) -> Box<dyn Compiled> {
 }
 
 impl SplitCompiler<'_> {
-    /// Compiles a query of one field; panics on any other query. Fails if the query does not fit the field or
-    /// exceeds a limit, or if the index cannot be read.
+    /// Compiles a search query on a single field, such as a phrase or range query, into executable form. Panics on any
+    /// other query. Fails if the field does not support the query, the query exceeds a limit, or the index cannot be
+    /// read.
     pub fn leaf(&mut self, query: &Query) -> Result<Box<dyn Compiled>> {
         match query {
             Query::Match { field, text, words } => {
@@ -227,8 +228,10 @@ impl SplitCompiler<'_> {
     }
 }
 
-/// The first document whose record offset satisfies `is_past`, by binary search; `max_doc` if there is none. Fails if
-/// the offset column cannot be read.
+/// Finds the first document in `segment` whose Kafka offset satisfies `is_past`. Returns the segment's document count
+/// if there is none. Fails if the offset column cannot be read.
+///
+/// This is a binary search, so `is_past` must also hold for all later offsets.
 pub fn first_past(segment: &SegmentReader, is_past: impl Fn(i64) -> bool) -> Result<DocId> {
     let offsets = segment.fast_fields().i64("offset");
     let offsets = offsets.map_err(|error| failed(&error))?.values;

@@ -56,8 +56,8 @@ impl Compiler {
         }
     }
 
-    /// Builds the tantivy query for one segment. Fails if the query is invalid or exceeds a limit, or if the
-    /// index cannot be read.
+    /// Builds the tantivy query for one index segment. Fails if a clause cannot be evaluated, such as a pattern on a
+    /// numeric field. Also fails if the query is too large or too deeply nested, or the index cannot be read.
     pub fn compile(&mut self, query: &Query, segment: &SegmentReader) -> Result<Box<dyn Compiled>> {
         let mut compiler = SplitCompiler {
             shared: self,

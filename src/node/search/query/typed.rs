@@ -40,7 +40,7 @@ impl TypedValue {
         term
     }
 
-    /// A query for the records with this value at a path.
+    /// Builds a query for the records whose field `place` equals this value.
     pub fn query(self, place: &FieldPath) -> Box<dyn Compiled> {
         let term = self.term(place);
         match self {
@@ -146,8 +146,8 @@ pub fn time_range(field: Field, lower: Bound<i64>, upper: Bound<i64>) -> Box<dyn
     column_range(lower.map(term), upper.map(term))
 }
 
-/// Builds one range query for each type (text, number, date) that both bounds convert to. Fails if there is no such
-/// type.
+/// Builds range queries on the field `place`, one for each type (text, number, date) that both bounds convert to. Fails
+/// if the bounds have no type in common.
 pub fn ranges(
     place: &FieldPath,
     lower: &Bound<Scalar>,

@@ -110,7 +110,8 @@ impl LogView {
         first.map_or(self.log_start, |segment| segment.base_offset)
     }
 
-    /// The offset after the last compacted one.
+    /// The offset at which the compacted part of the log ends (exclusive); the log start offset if there are no
+    /// compacted segments.
     pub fn compacted_end(&self) -> i64 {
         let last = self.compacted.last();
         last.map_or(self.log_start, |segment| segment.end_offset)
@@ -221,8 +222,9 @@ impl GroupLog {
         found
     }
 
-    /// Applies a change of the compacted segments and queues it for writing. Fails if the change is invalid
-    /// or the storage has stopped.
+    /// Adds a compacted segment to this log or trims old ones, as `change` specifies. Readers see the result at once,
+    /// and the disk write is queued. `visible` is the caller's lock on this log's in-memory state. Fails if the storage
+    /// has stopped.
     pub fn change_compacted(
         &self,
         mut visible: MutexGuard<'_, VisibleLog>,

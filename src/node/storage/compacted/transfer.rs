@@ -85,8 +85,8 @@ impl GroupLog {
         copied_at.is_some_and(|at| at.elapsed() < COPY_PAUSE)
     }
 
-    /// Reads a piece of a compacted segment's file. Blocks. Fails if the log has no such file, or if
-    /// `position` is not before its end.
+    /// Reads up to 1 MiB of the compacted segment file `name`, starting at byte `position`. Does blocking I/O. Fails if
+    /// the log has no such file, if `position` is at or past its end, or on an I/O error.
     pub fn read_compacted(&self, name: &str, position: u64) -> io::Result<Bytes> {
         let mut visible = self.inner.lock();
         visible.copied_at = Some(Instant::now());
@@ -107,10 +107,11 @@ impl GroupLog {
         Ok(piece.freeze())
     }
 
-    /// Creates the files for a copy of another replica's segments. Blocks.
+    /// Creates empty files to receive a copy of another replica's compacted segments, which `of` lists. Returns the
+    /// segments under their local names, and the files to fill.
     ///
-    /// Returns the segments with their new names, and the files. Fails if the disk is out of space, a
-    /// segment's range is invalid, or a file cannot be created.
+    /// Does blocking I/O. Fails if the disk is out of space, a segment ends before it starts, or a file cannot be
+    /// created.
     pub fn create_copy(
         &self,
         of: CompactedSegments,

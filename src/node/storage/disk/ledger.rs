@@ -101,13 +101,14 @@ impl Ledger {
             .put(FileSyncState::new(path, NameState::Created, 0))
     }
 
-    /// Records a new directory, whose name is not durable yet. Fails if the ledger cannot be written.
+    /// Records that the directory `path` was created but not synced yet, so a simulated power loss may remove it. Fails
+    /// if the ledger file cannot be written.
     pub fn directory_created(&self, path: &str) -> io::Result<()> {
         self.created(path)
     }
 
-    /// Marks a range as unsynced. Called before the bytes are written, so that the ledger is correct even if the
-    /// process is killed in between. Fails if the ledger cannot be written.
+    /// Marks a byte range of the file `path` as unsynced, so that a simulated power loss can discard it. Call this
+    /// before the write, in case the process is killed in between. Fails if the ledger file cannot be written.
     pub fn writing(&self, path: &str, range: Range<u64>) -> io::Result<()> {
         self.inner().change(path, |slot| {
             let dirty = &slot.dirty;
@@ -163,8 +164,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Removes a directory and its content from the ledger. A simulated power loss does not restore them. Fails if the
-    /// ledger cannot be written.
+    /// Stops tracking unsynced changes to the directory `path` and its contents, so that a simulated power loss does
+    /// not restore them. Fails if the ledger file cannot be written.
     pub fn forget_directory(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         for inside in inner.below(path) {

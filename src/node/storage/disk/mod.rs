@@ -57,8 +57,10 @@ pub struct DiskFile {
 }
 
 impl Disk {
-    /// Opens the existing storage directory `root`. Fails if its disk quota is invalid, or if the file that tracks
-    /// unsynced writes for simulated power losses cannot be read.
+    /// Opens the existing storage directory `root`. `faults` holds the disk faults that a test injects.
+    ///
+    /// Fails if the directory's quota file cannot be read or parsed. Also fails if the ledger file, which tracks
+    /// unsynced writes for simulated power losses, cannot be read.
     pub fn open(root: &Path, faults: Faults) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),

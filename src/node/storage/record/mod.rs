@@ -236,7 +236,8 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 }
 
 impl WalRecord {
-    /// Builds the header of this record for batch `batch_seq`.
+    /// Builds this record's header in the write-ahead log. `batch_seq` is the sequence number of the write batch that
+    /// contains the record.
     pub fn header(&self, batch_seq: u64) -> WalRecordHeader {
         let header = WalRecordHeader {
             batch_seq,

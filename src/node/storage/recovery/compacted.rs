@@ -22,8 +22,9 @@ use crate::protocol::records::{BatchBuilder, emptied, patch};
 impl Recovery {
     /// Repairs each log that has a damaged compacted segment. Fails on an I/O error.
     ///
-    /// If the original entries still exist, the compaction is undone. If not, the log is reset, unless `voter_check`
-    /// shows that this node is the only Raft voter. In that case, only the damaged blocks are dropped.
+    /// If the original entries still exist, the compaction is undone. Otherwise, if `voter_check` shows that this node
+    /// is the only Raft voter, only the damaged blocks are dropped. In all other cases the log is reset, and its entry
+    /// in `snapshots` is removed.
     pub fn repair_compacted(
         &mut self,
         snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,

@@ -99,8 +99,10 @@ impl Recovery {
         }
     }
 
-    /// Recovers a damaged log by keeping the entries before the damage, and reports that later entries may be lost. A
-    /// log without valid entries is reset instead, which fails if its directory cannot be renamed.
+    /// Recovers the damaged log of the Raft group `id` by keeping the entries before the damage. Reports that later
+    /// entries may be lost.
+    ///
+    /// A log without valid entries is reset instead. Fails if that reset cannot rename the log's directory.
     pub fn keep_valid_part(&mut self, id: GroupId, failed: FailedLog) -> io::Result<()> {
         let FailedLog {
             what,

@@ -38,9 +38,9 @@ pub struct WalEnd {
 }
 
 impl Recovery {
-    /// Decides whether the valid part of the write-ahead log ends because of an interrupted write or because of
-    /// corruption. After corruption, salvages what it can. Returns the position at which writing resumes. Fails on an
-    /// I/O error.
+    /// Returns the position at which writing to the write-ahead log resumes after a restart. `end` is where the log's
+    /// valid part ends. If it ends there because of corruption and not an interrupted write, first salvages what it
+    /// can. Fails on an I/O error.
     pub fn classify_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
         let found = self.reader.headers_after(end.wal_position, newest)?;

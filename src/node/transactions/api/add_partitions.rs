@@ -25,7 +25,8 @@ const FENCED: i16 = 2;
 
 type PartitionResult = Result<(), ResponseError>;
 
-/// Handles AddPartitionsToTxn for each transaction in the request. Each partition gets its own error code.
+/// Adds the partitions in an AddPartitionsToTxn request to their transactions. Each partition gets its own error code
+/// in the response.
 pub async fn handle(
     coordinators: &TransactionCoordinators,
     version: i16,
@@ -66,7 +67,8 @@ pub fn respond(
 
 impl TransactionCoordinators {
     /// Adds partitions to the transaction `id`, for an AddOffsetsToTxn request of this `version`. Fails if this node is
-    /// not the coordinator, the producer is unknown or fenced, or the transaction is busy.
+    /// not the coordinator, or the producer is unknown or fenced. Also fails while a state change, commit or abort is
+    /// in progress.
     pub async fn add(
         &self,
         version: i16,
@@ -87,7 +89,9 @@ fn client_error(version: i16, error: ResponseError) -> ResponseError {
     error
 }
 
-/// Adds or verifies the partitions of one transaction. Each partition gets its own error code.
+/// Adds the requested partitions to a transaction or, with `verify_only`, checks that they are already part of it.
+/// `shard` is the transaction's coordinator. Returns an error code for each partition, suited to the request's
+/// `version`.
 pub async fn add<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,

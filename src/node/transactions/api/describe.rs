@@ -19,7 +19,8 @@ use crate::node::transactions::coordinators::CoordinatorLookup;
 use crate::node::transactions::records::{self, TransactionValue};
 use crate::node::transactions::table::TransactionTable;
 
-/// Handles DescribeTransactions. `shard` finds the coordinator of a transactional id.
+/// Returns the state of each transaction in a DescribeTransactions request, or an error code for it. `shard` finds the
+/// coordinator of a transactional id.
 pub async fn describe<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DescribeTransactionsRequest,
@@ -62,7 +63,8 @@ async fn try_describe<L: StateLog>(
         .with_topics(topics.collect()))
 }
 
-/// Lists the transactional ids that this node coordinates.
+/// Lists the transactions that match the filters in `request`. `shards` are the transaction coordinators on this node;
+/// transactions that other nodes coordinate are not listed.
 pub async fn list<L: StateLog>(
     shards: Vec<Arc<CoordinatorShard<TransactionTable, L>>>,
     request: ListTransactionsRequest,

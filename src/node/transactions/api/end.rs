@@ -52,7 +52,8 @@ impl EndContext {
     }
 }
 
-/// Handles EndTxn: commits or aborts the transaction. An error in `context` becomes the response's error code.
+/// Commits or aborts the transaction that an EndTxn request names. `shard` is its coordinator, and `context` comes from
+/// [`EndContext::of`]. An error in either becomes the response's error code.
 pub async fn handle<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,

@@ -15,8 +15,8 @@ use crate::node::transactions::transaction::{Initialization, Producer, Transacti
 const FENCED: i16 = 4;
 
 impl TransactionCoordinators {
-    /// Handles InitProducerId for a transactional producer. Fails if no producer id can be allocated
-    /// or the coordinator rejects the request.
+    /// Returns the producer id and epoch that a transactional producer must use from now on (InitProducerId). Fails if
+    /// no producer id can be allocated or the transaction coordinator rejects the request.
     pub async fn init(&self, version: i16, request: &InitProducerIdRequest) -> TransactionResponse {
         let id = request.transactional_id.as_ref();
         let shard = self.hosted.coordinator_for(id.map_or("", |id| id));
@@ -25,8 +25,11 @@ impl TransactionCoordinators {
     }
 }
 
-/// Handles InitProducerId. `new_id` is an unused producer id. Fails if the transactional id or timeout is
-/// invalid, this node is not the coordinator, the producer is fenced, or the transaction is busy.
+/// Returns the producer id and epoch for a transactional InitProducerId request, and fences earlier producers. `new_id`
+/// is an unused producer id, in case a new one is needed.
+///
+/// Fails if the transactional id is invalid, the timeout is out of range, this node is not the coordinator, or the
+/// producer is fenced. Also fails while a state change, commit or abort is in progress.
 pub async fn init<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,

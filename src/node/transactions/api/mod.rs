@@ -17,7 +17,8 @@ use super::{limits, orphans};
 use crate::node::coordinator::{self, RequestId, StateLog};
 
 impl TransactionCoordinators {
-    /// Handles a request of the transaction APIs. `None` for any other request.
+    /// Executes an AddPartitionsToTxn, EndTxn, DescribeTransactions or ListTransactions request, and returns its
+    /// response. Returns `None` for any other request.
     pub async fn handle(&self, version: i16, request: RequestKind) -> Option<ResponseKind> {
         let shard = |id: &str| self.hosted.coordinator_for(id);
         Some(match request {

@@ -6,7 +6,7 @@ use super::non_empty;
 use super::problem::{Repair, RuleProblem};
 
 /// Reports the record ids that occur more often in an application's output than in its input. Returns `None` if there
-/// are none, the rule does not require exactly-once processing, or the input is incomplete.
+/// are none, the `--expect` rule does not require exactly-once processing, or the input is incomplete.
 pub fn repeated<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if !matching.rule.exactly_once || matching.inputs.lacks_records {
         return None;

@@ -7,8 +7,11 @@ use super::matching::Matching;
 use super::problem::RuleProblem;
 use crate::supervisor::{Fault, ServiceFault};
 
-/// Reports input records whose offset the application committed before their first output record was acked. A crash
-/// between the two would lose the output. Transactional commits are exempt.
+/// Finds input records whose offset the application committed too early, before their first output record was acked. A
+/// crash between the two would lose the output. Transactional commits are exempt.
+///
+/// `matching` pairs the input records with their outputs. Returns `None` if no early commit is found, or if the
+/// application was killed in such a gap and still wrote the output.
 pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let times = &matching.times;
     let known = matching.pairs().filter(|(inputs, _)| {

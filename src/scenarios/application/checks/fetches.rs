@@ -21,6 +21,8 @@ pub struct ClientFetches<'a> {
 }
 
 impl<'a> Fetches<'a> {
+    /// Indexes the fetches in `traffic` by consumer group and partition, and counts each client's new and repeated
+    /// records.
     pub fn new(traffic: &'a Traffic) -> Self {
         let mut all = Self {
             traffic,

@@ -102,6 +102,8 @@ impl<'a> Occurrences<'a> {
 }
 
 impl<'a> Matching<'a> {
+    /// Indexes the recorded input and output records of `rule` by id, so that checks can match each input with its
+    /// outputs.
     pub fn new(rule: &'a Rule, recording: &'a Recording) -> Self {
         let Recording {
             traffic, topics, ..
@@ -116,8 +118,10 @@ impl<'a> Matching<'a> {
         }
     }
 
-    /// Whether two different inputs have the same id. In the output of another rule, records with the same ids are one
-    /// record that was delivered twice.
+    /// Whether two different input records have the same id, so that an output cannot be matched to one of them.
+    ///
+    /// If the input topic is another rule's output, records whose ids are all equal count as one record that was
+    /// delivered twice.
     pub fn has_ambiguous_ids(&self) -> bool {
         self.inputs
             .committed
@@ -131,6 +135,7 @@ impl<'a> Matching<'a> {
             })
     }
 
+    /// The number of committed input records that have an id to match with the application's output.
     pub fn input_records(&self) -> u64 {
         self.inputs
             .committed

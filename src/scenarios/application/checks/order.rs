@@ -8,8 +8,10 @@ use std::collections::HashMap;
 use super::matching::Matching;
 use super::problem::{Doubt, Repair, RuleProblem};
 
-/// Checks that the application wrote its outputs in the order of its input records, for each key. Applies only to a
-/// rule with `in order`. The result is undecided if no key occurs twice.
+/// Checks that the application wrote the outputs for each key in the order of their inputs. Returns the misordered
+/// outputs, or `Undecided` if no key occurs twice.
+///
+/// Returns `None` if the order is correct, the rule has no `in order`, or some output records could not be read.
 pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if !matching.rule.in_order || matching.outputs.lacks_records {
         return None;

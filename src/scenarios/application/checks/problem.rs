@@ -116,6 +116,7 @@ pub enum RunProblem {
 }
 
 impl<'a> BatchPart<'a> {
+    /// Creates a part that covers all records of `batch`.
     pub fn whole(batch: &'a SentBatch) -> Self {
         Self {
             batch,

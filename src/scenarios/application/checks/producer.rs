@@ -33,6 +33,8 @@ pub struct StoredRecords<'a> {
 }
 
 impl<'a> StoredRecords<'a> {
+    /// Looks up where unacked records were stored. `traffic` holds the batches that producers sent, and `topics` holds
+    /// the logs to search.
     pub fn new(traffic: &'a Traffic, topics: &'a Topics) -> Self {
         let wanted: HashSet<_> = traffic
             .batches
@@ -91,10 +93,12 @@ impl<'a> Producer<'a> {
         all
     }
 
-    /// Returns the unacked batches, each with the number of records for which it was the last unacked attempt. The
-    /// filter `counts` selects the records to count, by topic and digest.
+    /// Returns the batches that this producer sent without getting an ack, each with a record count. A record that was
+    /// retried counts only in its last unacked batch. The filter `counts` selects the records to count, by topic and
+    /// digest.
     ///
-    /// Transactional batches are left out, because their failure also fails the commit.
+    /// Batches with a count of 0 are left out. So are transactional batches, because their failure also fails the
+    /// commit.
     pub fn last_attempts(&self, counts: impl Fn(&(&'a str, u64)) -> bool) -> Vec<BatchPart<'a>> {
         let (mut seen, mut attempts) = (HashSet::new(), Vec::new());
         for batch in self
@@ -123,6 +127,7 @@ impl<'a> Producer<'a> {
             .collect()
     }
 
+    /// Whether the log of `partition` was read, and retention, compaction or a deletion had removed no records from it.
     pub fn is_complete(&self, partition: &Partition) -> bool {
         self.topics
             .logs
@@ -170,8 +175,8 @@ impl<'a> Producer<'a> {
         })
     }
 
-    /// Returns the longest time that this producer waited for an ack on one partition during a fault, and the index of
-    /// that fault.
+    /// Returns this producer's longest wait for an ack on one partition during a fault, and the index of that fault.
+    /// Returns `None` if no wait overlapped a fault.
     ///
     /// Idle time must not count, so a wait starts at the timestamp of the batch that is finally acked. If errors
     /// preceded that batch, the wait starts with them, because some clients give a retry a new timestamp.

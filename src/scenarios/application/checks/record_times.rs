@@ -68,7 +68,8 @@ impl<'a> RecordTimes<'a> {
         (*of == partition && offset < base + i64::from(batch.records)).then_some(batch)
     }
 
-    /// When the client of a fetch next joined its group. `None` if it did not, or a fault came first.
+    /// Returns the time at which the client that sent `fetch` next rejoined its consumer group. `None` if it never
+    /// rejoined, or if a fault came first.
     pub fn rebalance_after(&self, fetch: &FetchedRange) -> Option<Duration> {
         let mut later = self
             .traffic

@@ -14,8 +14,10 @@ use crate::scenarios::application::outcome::Topics;
 use crate::scenarios::application::rule::Side;
 use crate::supervisor::traffic::{IncidentKind, Partition, Traffic};
 
-/// Checks whether a consumer is stuck, judging by the committed offsets of the partitions that it fetched. Skips
-/// partitions that are the input of an `--expect` rule, because there the output records also show progress.
+/// Returns `Stuck` if the consumer with index `client` stopped committing offsets although records were waiting.
+/// Otherwise returns `NotChecked` if no `--expect` rule can cover one of its topics, or else `None`.
+///
+/// Skips partitions that are the input of a rule, because there the output records also show progress.
 pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> {
     let Recording {
         traffic, topics, ..
@@ -54,8 +56,9 @@ pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> 
         .or((!has_command).then_some(ClientProblem::NotChecked { topic }))
 }
 
-/// Estimates when the first committed record at or after `offset` became readable. Uses the time of its first fetch, or
-/// its timestamp if no client fetched it. Returns `None` if there is no such record below the last stable offset.
+/// Estimates when the first committed record at or after `offset` became readable, as the time since `traffic`
+/// recording began. Uses the record's first fetch, or its timestamp if no client fetched it. Returns `None` if there is
+/// no such record below the last stable offset.
 pub fn readable_since(
     traffic: &Traffic,
     topics: &Topics,
@@ -75,9 +78,11 @@ pub fn readable_since(
     Some(fetch.map_or(traffic.time_of(batch.timestamp_ms), |fetch| fetch.at))
 }
 
-/// Returns the longest fault-free period in which the partition's latest consumer made no progress. Only time after
-/// `since` and after the last commit or rebalance counts. Returns `None` if the period is shorter than `STUCK_AFTER` or
-/// than three median commit intervals.
+/// Returns how long the latest consumer of `partition` was stuck: its longest fault-free period without progress. Only
+/// time after `since` and after the last commit or rebalance counts.
+///
+/// Returns `None` if that period is shorter than `STUCK_AFTER` or than three median commit intervals. Also returns
+/// `None` if the partition was never fetched, or the recording is full.
 pub fn stall(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<Duration> {
     let reader = traffic
         .fetches

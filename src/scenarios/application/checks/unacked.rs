@@ -9,7 +9,8 @@ use super::producer::{Producer, StoredRecords};
 use crate::scenarios::application::Recording;
 
 /// Finds records that `producer` sent but that were neither acked nor found in the log. The first result lists those
-/// that are certainly missing. The second lists those that may have been stored and then deleted.
+/// that are certainly missing. The second lists those that may have been stored and then deleted. A result is `None` if
+/// there are no such records.
 pub fn check<'a>(
     producer: &Producer<'a>,
     stored: &StoredRecords<'_>,

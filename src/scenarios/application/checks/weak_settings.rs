@@ -6,7 +6,7 @@ use super::producer::Producer;
 use crate::supervisor::traffic::SentBatch;
 
 /// Checks a producer for three problems: records lost after an ack with acks=1, an `acks` setting other than `all`, and
-/// disabled idempotence.
+/// disabled idempotence. Returns one element per problem in that order, with `None` if it was not found.
 pub fn check<'a>(producer: &Producer<'a>) -> [Option<ClientProblem<'a>>; 3] {
     let batches = || producer.batches.iter().copied();
     let lost = batches()

@@ -105,11 +105,13 @@ impl<'a> Feed<'a> {
         })
     }
 
+    /// Whether any input record has been generated yet.
     pub fn has_begun(&self) -> bool {
         self.last > 0
     }
 
-    /// Whether all records are acked.
+    /// Whether the feed has finished writing all queued input records, including those that the user's feed command
+    /// writes.
     pub fn is_idle(&self) -> bool {
         self.topics.iter().all(|topic| !topic.producer.is_busy())
             && self
@@ -119,7 +121,7 @@ impl<'a> Feed<'a> {
     }
 
     /// Queues `count` numbered records for each input topic. All topics get the same record numbers, so that an
-    /// application that joins the topics finds matching records.
+    /// application that joins the topics finds matching records. Fails if a producer's buffer is full.
     pub fn push(&mut self, count: u64) -> Result<()> {
         for _ in 0..count {
             self.last += 1;
@@ -130,7 +132,8 @@ impl<'a> Feed<'a> {
         Ok(())
     }
 
-    /// Queues enough input records for each topic that each of its sample values is sent at least once.
+    /// Queues enough records that each sample value of each input topic is sent at least once. Fails if a producer's
+    /// buffer is full.
     pub fn push_each_sample(&mut self) -> Result<()> {
         self.push(
             self.topics
@@ -141,7 +144,8 @@ impl<'a> Feed<'a> {
         )
     }
 
-    /// Queues enough records that every partition of every input topic gets at least one.
+    /// Queues enough records that every partition of every input topic gets at least one. Fails if a producer's buffer
+    /// is full.
     pub fn push_to_each_partition(&mut self) -> Result<()> {
         self.push(
             self.topics
@@ -166,8 +170,8 @@ impl<'a> Feed<'a> {
         }
     }
 
-    /// Writes a record to each topic in a transaction, and aborts it.
-    /// `reader` finds the brokers. Fails if they do not complete the transaction in time.
+    /// Writes one record to each input topic, each in a transaction that is then aborted. `reader` finds the brokers.
+    /// Fails if they do not complete a transaction in time.
     pub async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
         self.last += 1;
         for topic in &self.topics {

@@ -110,8 +110,9 @@ pub struct CrashTest<'a> {
 }
 
 impl<'a> CrashTest<'a> {
-    /// Starts a crash test: creates the topics, starts the user's service under test, and waits until that service
-    /// fetches from the cluster.
+    /// Starts a crash test: creates the topics, starts the user's service, and waits until it fetches from the cluster.
+    /// Fails if the topics or their producers cannot be set up, or the service does not start and fetch in time. Also
+    /// fails if a rule's output command already lists results, such as those of an earlier test.
     pub async fn start(
         plan: &'a CrashTestPlan,
         handle: &'a ClusterHandle,
@@ -180,6 +181,9 @@ impl<'a> CrashTest<'a> {
 
     /// Runs one round of the crash test: injects a fault, ends it, and waits until the application under test has
     /// processed its pending input. Skips a round that is not applicable.
+    ///
+    /// Fails if the application cannot be run, or the cluster cannot be controlled, written to or read. A round that
+    /// does not pass still returns `Ok`.
     pub async fn play(&mut self, round: Round) -> Result<RoundResult> {
         let began = Instant::now();
         let status = match self.run_round(round).await? {
@@ -250,8 +254,10 @@ impl<'a> CrashTest<'a> {
             .max(BACKLOG * self.time_per_record)
     }
 
-    /// Stops the application under test and returns the crash test's report. The report uses the data recorded before
-    /// this stop, so that the stop is not mistaken for an injected fault.
+    /// Stops the application under test and returns the crash test's report. Fails if the application cannot be
+    /// signaled.
+    ///
+    /// The report uses the data recorded before this stop, so that the stop is not mistaken for an injected fault.
     pub async fn finish(mut self) -> Result<ApplicationReport> {
         self.service.terminate().await?;
         let mut report = ApplicationReport::new(self.recording);

@@ -45,7 +45,8 @@ impl Service {
         Ok(())
     }
 
-    /// Sends SIGTERM, and SIGKILL after the grace period. Fails like [`Self::signal`].
+    /// Stops the application under test: sends SIGTERM to each instance, and SIGKILL after [`GRACE_PERIOD`]. Fails if a
+    /// signal cannot be sent.
     pub async fn terminate(&mut self) -> io::Result<()> {
         self.signal(Signal::SIGTERM).await?;
         for instance in &mut self.instances {

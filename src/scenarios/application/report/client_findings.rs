@@ -15,6 +15,8 @@ pub struct ClientFindings<'a> {
 }
 
 impl ClientFindings<'_> {
+    /// Converts a problem of one of the application's Kafka clients, such as lost or duplicated records, into an entry
+    /// for the report.
     pub fn describe(&self, problem: ClientProblem<'_>) -> Finding {
         match problem {
             ClientProblem::Unacked(parts) => self

@@ -88,8 +88,8 @@ fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: us
     }
 }
 
-/// Sends the planned reassignment requests, and returns whether a broker listed any reassignment as ongoing. Ignores
-/// failed requests: a fault may hit the broker, or a move may be over already.
+/// Sends the reassignment requests in `plan`, which has one list per partition. Returns whether a broker listed any
+/// reassignment as ongoing. Ignores failed requests: a fault may hit the broker, or a move may be over already.
 pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
     let partitions = plan.iter().map(async |requests| {
         let mut has_moved = false;

@@ -162,7 +162,8 @@ pub struct ValueIndexMap {
 }
 
 impl ValueIndexMap {
-    /// Numbers the ids of all produced record values consecutively from 0. The id ranges in `runs` may overlap.
+    /// Builds a map that gives each record value id in `runs` an index, counting from 0 without gaps. The ranges in
+    /// `runs` may overlap.
     pub fn new(runs: impl Iterator<Item = ValueRange>) -> Self {
         let mut len = 0;
         let spans = ValueSet::of(runs).0.into_iter().map(|range| {
@@ -180,7 +181,8 @@ impl ValueIndexMap {
         self.len as usize
     }
 
-    /// The index of a value. Panics if the value was never sent.
+    /// The position of `value` among all record values that the test run sent, for use as an array index. Panics if the
+    /// value was never sent.
     pub fn index(&self, value: ValueId) -> usize {
         let next = self.spans.partition_point(|span| span.end <= value.0);
         let span = self.spans[next];

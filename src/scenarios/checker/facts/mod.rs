@@ -138,7 +138,8 @@ impl<'a> HistoryIndex<'a> {
         attempt.acked().or(found)
     }
 
-    /// A replica of a partition that was read to its end. `None` if no read was complete.
+    /// Returns the partition's log at the end of the run, taken from the first replica that was read completely. `None`
+    /// if no replica was read completely.
     pub fn final_log(&self, partition: TopicPartition) -> Option<&'a ReplicaRead> {
         self.finals_of(partition).find(|copy| copy.is_complete())
     }

@@ -35,7 +35,7 @@ impl SentValue {
         self.first as usize
     }
 
-    /// The acked attempt's index in the history. `None` if no attempt was acked.
+    /// The history index of the produce attempt in which this value was acked. `None` if no attempt was acked.
     pub fn acked(&self) -> Option<usize> {
         (self.acked != NONE).then_some(self.acked as usize)
     }
@@ -172,8 +172,8 @@ fn must_have(facts: &HistoryIndex<'_>, replica: &ReplicaRead, offset: Option<i64
     is_read && offset >= replica.log_start.min(may_expire)
 }
 
-/// Returns, for each record value that a producer sent, the number of `logs` that contain it. A copy in the wrong
-/// partition is not counted.
+/// Counts how many of `logs` contain each record value that a producer sent. The result has one count per entry of
+/// `facts.sent`. A copy in the wrong partition is not counted.
 pub fn copies<'a>(
     facts: &HistoryIndex<'_>,
     logs: impl Iterator<Item = (TopicPartition, &'a Records)>,

@@ -35,6 +35,7 @@ pub enum Visibility {
 }
 
 impl TransactionIndex {
+    /// Indexes the run's transactions: which values each one wrote, and how much of it could be read at the end.
     pub fn new(facts: &HistoryIndex<'_>) -> Self {
         let transactions = &facts.history.transactions;
         if transactions.is_empty() {
@@ -78,13 +79,15 @@ impl TransactionIndex {
         history.transactions.get(owner as usize)
     }
 
-    /// Whether the record belongs to a transaction that no replica returns in the final `read_committed` reads.
+    /// Whether the record's transaction is invisible to `read_committed` consumers. That is the case if no replica
+    /// returned any of its records in the reads at the end of the run.
     pub fn is_hidden(&self, content: ContentId) -> bool {
         let owner = self.owners.get(content.0 as usize);
         owner.and_then(|owner| self.visibility.get(*owner as usize)) == Some(&Visibility::None)
     }
 
-    /// Each transaction, with how much of it the final `read_committed` reads returned.
+    /// Returns each transaction in `history` with its visibility: how much of it `read_committed` consumers could read
+    /// at the end of the run.
     pub fn all<'a>(
         &self,
         history: &'a History,
@@ -95,7 +98,8 @@ impl TransactionIndex {
 }
 
 impl Visibility {
-    /// Whether a transaction was committed. `None` if that is not known.
+    /// Whether `transaction` was committed. If its producer did not learn the outcome, it counts as committed if any of
+    /// its records is visible. `None` if the outcome is unknown and its partitions were not read completely.
     pub fn is_committed(self, transaction: &Transaction) -> Option<bool> {
         match (&transaction.outcome, self) {
             (TransactionOutcome::Committed, _) => Some(true),

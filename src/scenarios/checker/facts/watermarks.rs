@@ -23,8 +23,8 @@ impl Watermarks {
         Some(self.high_watermark - self.last_stable_lag?)
     }
 
-    /// Identifies the replica that reported these watermarks, including which process of its node was running when the
-    /// request was sent.
+    /// Identifies the replica that reported these watermarks. The result also tells the processes of a restarted node
+    /// apart: it names the one that ran when the request was sent.
     pub fn replica(&self, history: &History) -> ReplicaProcess {
         ReplicaProcess::at(history, self.node, self.partition, self.sent)
     }

@@ -22,7 +22,7 @@ struct Ownership<'a> {
     client: ClientId,
 }
 
-/// Reports partitions that two members of a group owned in the same generation.
+/// Reports partitions that two members of a consumer group owned in the same generation.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut owners = BTreeMap::new();
     let mut reported = BTreeSet::new();

@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn non_idempotent_records_must_keep_their_send_order_only_within_one_connection() {
+    fn a_non_idempotent_producer_may_reorder_records_across_connections_but_not_within_one() {
         let later = slow(plain(2, 20, ProduceOutcome::Ok { base: 0 }));
         let earlier = slow(plain(1, 10, ProduceOutcome::Ok { base: 1 }));
         let other = ProduceAttempt {

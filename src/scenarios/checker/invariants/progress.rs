@@ -20,8 +20,8 @@ use crate::scenarios::metrics::{
     ClientProgress, Gap, Interval, exceptions, progress, reached, received,
 };
 
-/// Reports clients that made no progress for longer than the history's [`GapLimits`] allow, and consumers or groups
-/// that missed an acked record.
+/// Adds a violation to `findings` if a client made no progress for longer than the history's [`GapLimits`] allow. Also
+/// reports consumers and consumer groups that missed an acked record.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
     let Some(limits) = history.header.limits else {

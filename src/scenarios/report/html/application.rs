@@ -27,6 +27,7 @@ const CLIENTS: usize = 12;
 /// A part of the timeline with its height. It is drawn from y = 0 down.
 type TimelinePart = (f64, Markup);
 
+/// Renders the report on the application under test as an HTML page, with the findings and a timeline.
 pub fn application_html(report: &ApplicationReport) -> String {
     let body = html! {
         header.top {

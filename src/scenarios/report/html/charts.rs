@@ -18,8 +18,8 @@ fn bins(data: &TimelineData, shown: Axis) -> Range<usize> {
     first.min(all)..last.min(all)
 }
 
-/// Encodes the number of acked records in each 10 ms for `page.js`, which shows the number at the
-/// mouse pointer.
+/// Encodes the number of acked records in each 10 ms of the time range `shown`. The report's script `page.js` displays
+/// these numbers at the mouse pointer.
 pub fn totals(data: &TimelineData, shown: Axis) -> String {
     joined(bins(data, shown).map(|bin| data.load.total(bin)))
 }
@@ -181,8 +181,8 @@ fn shown_of(data: &TimelineData, shown: Axis) -> Vec<LatencyWindow> {
         .collect()
 }
 
-/// Encodes each [`LatencyWindow`] for `page.js`: time, median, p99 and maximum in µs. `page.js`
-/// shows the latencies at the mouse pointer.
+/// Encodes the latencies in the time range `shown` for `page.js`, which displays them at the mouse pointer. Each
+/// [`LatencyWindow`] becomes `time,median,p99,maximum` in µs, and `;` separates the windows.
 pub fn readout(data: &TimelineData, shown: Axis) -> String {
     let windows = shown_of(data, shown).into_iter().map(|one| {
         let (p50, p99) = (one.p50.as_micros(), one.p99.as_micros());

@@ -71,7 +71,7 @@ fn the_report_of_a_passed_run_keeps_node_logs_but_no_data_directories() {
 }
 
 #[test]
-fn saving_node_logs_with_the_report_fails_and_names_the_file_that_cannot_be_copied() {
+fn the_error_for_a_node_log_that_cannot_be_copied_names_the_file() {
     let temporary = tempfile::tempdir().unwrap();
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
     let node_files = leftovers(temporary.path());

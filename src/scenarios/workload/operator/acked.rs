@@ -32,7 +32,7 @@ pub struct AckedRecords {
 }
 
 impl AckedRecords {
-    /// The offset after the last acked record, or 0.
+    /// The offset after the last acked record; 0 if no record was acked.
     pub fn end(&self) -> i64 {
         self.records
             .last_key_value()

@@ -35,8 +35,8 @@ impl GroupCommits {
 }
 
 impl Operator {
-    /// Deletes and recreates the topic through `node`. Then waits until each group can fetch and commit an offset.
-    /// Fails if a step takes longer than `limit`.
+    /// Deletes and recreates this operator's test topic by sending the requests to `node`. Then waits until each of the
+    /// operator's consumer groups can fetch and commit an offset. Fails if a step takes longer than `limit`.
     pub async fn create_again_through(
         &mut self,
         node: NodeId,

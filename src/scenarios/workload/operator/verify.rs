@@ -39,9 +39,9 @@ impl Operator {
         self.compare(limit).await.map(drop)
     }
 
-    /// Keeps changing the topic until every replica has removed at least one record, so that the scenario really tests
-    /// record removal. In the `Removal::DeleteTopic` mode, recreates the topic and verifies its contents instead. Fails
-    /// if a step takes longer than `limit`.
+    /// Makes sure that the scenario really tests record removal: keeps changing this operator's topic until every
+    /// replica has removed a record. In the `Removal::DeleteTopic` mode, recreates that topic and verifies its contents
+    /// instead. Fails if a step takes longer than `limit`.
     pub async fn verify_removal(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);

@@ -128,7 +128,7 @@ impl RequestFilter {
 }
 
 impl ClientEffect {
-    /// `None` if the effect applies to whole connections instead of selected requests.
+    /// The filter that selects the requests that this effect applies to. `None` if it applies to whole connections.
     pub fn filter(&self) -> Option<&RequestFilter> {
         match self {
             Self::LoseResponse(filter) | Self::Fail(filter, _) => Some(filter),

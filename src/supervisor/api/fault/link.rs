@@ -102,7 +102,7 @@ impl LinkFault {
         }
     }
 
-    /// The pairs of sender and receiver whose bytes the fault affects.
+    /// Returns the (sender, receiver) pairs among `nodes` whose traffic this fault affects.
     pub fn edges(&self, nodes: &[NodeId]) -> Vec<(NodeId, NodeId)> {
         let pairs = nodes
             .iter()
@@ -112,8 +112,8 @@ impl LinkFault {
             .collect()
     }
 
-    /// Validates this network fault for a cluster of `nodes`. Fails if it names an unknown node, or if its node pair,
-    /// node groups or delay are invalid.
+    /// Validates this network fault for a cluster of `nodes`. Fails if it names an unknown node or the same node twice,
+    /// if a network partition separates no nodes, or if a delay is zero or above [`MAX_DELAY`].
     pub fn check(&self, nodes: &BTreeSet<NodeId>) -> Result<(), FaultError> {
         match self {
             Self::Partition(groups) => check_groups(groups, nodes),

@@ -99,6 +99,7 @@ pub enum HealScope {
 }
 
 impl Fault {
+    /// Whether the fault affects the connections between nodes, or between clients and brokers.
     pub fn is_network(&self) -> bool {
         matches!(self, Self::Link(_) | Self::Client(_))
     }
@@ -118,7 +119,9 @@ impl Fault {
         }
     }
 
-    /// Fails if the fault is invalid for a cluster of these nodes.
+    /// Checks that the fault is possible in a cluster of `nodes`. Fails if it names an unknown node or a link from a
+    /// node to itself, or its delay is out of range. A network partition also fails if it separates no nodes or puts a
+    /// node on two sides.
     pub fn check(&self, nodes: &BTreeSet<NodeId>) -> Result<(), FaultError> {
         match self {
             Self::Process(node, _) | Self::Disk(node, _) if !nodes.contains(node) => {
@@ -156,6 +159,8 @@ impl ProcessFault {
 }
 
 impl HealScope {
+    /// Whether a heal request with this scope ends `fault`, which has the id `id`. Always false for a fault that has no
+    /// duration, such as the loss of a disk.
     pub fn includes(self, id: FaultId, fault: &Fault) -> bool {
         !fault.is_instant()
             && match self {

@@ -98,11 +98,14 @@ impl ClientRelays {
         self.open.remove(&node);
     }
 
+    /// Starts applying `fault` to the traffic between clients and brokers. Pass `id` to [`Self::remove_fault`] to end
+    /// it.
     pub fn add_fault(&self, id: FaultId, fault: ClientFault) {
         self.faults
             .send_modify(|faults| faults.push(ActiveClientFault { id, fault, used: 0 }));
     }
 
+    /// Stops applying the fault `id` to the traffic between clients and brokers. Does nothing if it is not active.
     pub fn remove_fault(&self, id: FaultId) {
         self.faults
             .send_if_modified(|faults| faults.extract_if(.., |fault| fault.id == id).count() > 0);

@@ -189,6 +189,7 @@ impl ConnectionObserver {
         }
     }
 
+    /// Adds to the traffic recording that the client has just closed this connection.
     pub fn closed_by_client(&self) {
         let mut recorder = self.recorder.lock();
         let now = recorder.now();
@@ -256,6 +257,9 @@ impl Drop for ConnectionObserver {
 impl ObservedRequest<'_> {
     /// Records the outcome of this proxied Kafka request from the broker's `response`, such as errors, produced or
     /// fetched records, and committed offsets.
+    ///
+    /// `positions` tracks the connection's fetch offsets, because requests in a fetch session omit those that have not
+    /// changed.
     pub fn answered(mut self, response: &ResponseKind, positions: &mut FetchPositions) {
         let results = result_codes(response);
         let error = results

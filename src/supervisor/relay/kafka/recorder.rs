@@ -68,6 +68,7 @@ impl TrafficRecorder {
         self.started.elapsed()
     }
 
+    /// Returns a copy of the client traffic recorded so far, stamped with the current time.
     pub fn snapshot(&self) -> Traffic {
         Traffic {
             now: self.now(),
@@ -75,6 +76,7 @@ impl TrafficRecorder {
         }
     }
 
+    /// Returns a summary of the Kafka client traffic so far, such as the numbers of records, commits and connections.
     pub fn activity(&self) -> Activity {
         Activity {
             open_connections: self.traffic.open_connections,
@@ -173,8 +175,8 @@ impl TrafficRecorder {
         }
     }
 
-    /// Records that a client has just received an error code, missed a produce response, or joined a new group
-    /// generation.
+    /// Records that the client with the number `client` has just received an error code, missed a produce response, or
+    /// joined a new generation of its consumer group.
     pub fn note_incident(&mut self, client: usize, kind: IncidentKind) {
         let at = self.now();
         self.record(0, |traffic| {
@@ -204,6 +206,7 @@ impl TrafficRecorder {
         }
     }
 
+    /// Records that the client fault `id` is used up: it has affected as many requests as its count allows.
     pub fn note_used_fault(&mut self, id: FaultId) {
         self.activity.used_faults.push(id);
     }

@@ -48,7 +48,8 @@ pub struct HeldConnection {
     pub effect: LinkEffect,
 }
 
-/// Relays an accepted connection until it ends.
+/// Forwards data between `client`, a connection from one node, and the target node of `route`. Network faults injected
+/// on that route apply to the data. Returns when the connection ends or a fault resets it.
 pub async fn relay_connection(client: TcpStream, mut route: Route) {
     let EdgeState {
         forward: effect,

@@ -34,7 +34,8 @@ impl EdgeState {
         resets: 0,
     };
 
-    /// The current effect on bytes that travel in `direction`.
+    /// Returns what the active link faults do to bytes that travel in `direction`, such as delaying them or letting
+    /// them pass.
     pub fn of(&self, direction: Direction) -> LinkEffect {
         match direction {
             Direction::Forward => self.forward,
@@ -124,7 +125,8 @@ impl Relay {
 }
 
 impl RelayControl {
-    /// Sets the faults of both directions in one step, for existing and new connections.
+    /// Sets the relay's network faults for existing and new connections, in both directions at once. `forward` affects
+    /// data from the node that opened the connection, and `backward` affects data to it.
     pub fn set(&self, forward: LinkEffect, backward: LinkEffect) {
         self.0.send_if_modified(|state| {
             let next = state.with_faults(forward, backward);

@@ -101,7 +101,7 @@ impl Relays {
     }
 
     /// Returns one probe for each relay (a TCP proxy between two nodes). The caller runs the probes to confirm that a
-    /// network fault has taken effect.
+    /// network fault has taken effect. `engine` is the broker implementation, which determines what a probe sends.
     pub fn probes(&self, engine: &Engine) -> Vec<RelayProbe> {
         let probes = self.edges.iter().map(|(edge, relay)| RelayProbe {
             edge: *edge,

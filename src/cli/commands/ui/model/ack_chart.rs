@@ -101,7 +101,7 @@ pub struct StatusSample {
 }
 
 impl AckChart {
-    /// Adds a sample and returns whether the chart has changed.
+    /// Adds the records acked since the previous sample to the chart. Returns whether the chart has changed.
     pub fn sample(&mut self, sample: &StatusSample) -> bool {
         let (acked, stalled) = self.count(sample);
         let spans = u64::from(sample.spans);
@@ -171,7 +171,7 @@ impl AckChart {
         changed
     }
 
-    /// The last columns, at most `most`, oldest first.
+    /// Returns up to `most` of the chart's latest columns, oldest first.
     pub fn last(&self, most: usize) -> impl DoubleEndedIterator<Item = Column> {
         let skipped = self.columns.len().saturating_sub(most);
         self.columns.iter().skip(skipped).copied()

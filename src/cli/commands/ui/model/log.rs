@@ -31,7 +31,7 @@ impl Filter {
         &self.text
     }
 
-    /// Whether the text is a valid regular expression, or empty.
+    /// Whether the log filter's text is empty or a valid regular expression.
     pub fn is_valid(&self) -> bool {
         self.text.is_empty() || self.regex.is_some()
     }

@@ -32,7 +32,8 @@ pub enum ReplicaCell {
     Silent,
 }
 
-/// Computes the rows of the table from the last status of each node. Internal topics come last.
+/// Computes the dashboard's partition table from the latest `statuses` of the nodes. Each partition gets a row, with
+/// one cell for each of `nodes`. Internal topics come last.
 pub fn rows<'a>(nodes: &[NodeId], statuses: impl Iterator<Item = &'a NodeStatus>) -> Vec<Row> {
     let mut partitions: BTreeMap<Key<'_>, Vec<(NodeId, &PartitionStatus)>> = BTreeMap::new();
     for status in statuses {

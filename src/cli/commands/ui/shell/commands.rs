@@ -77,7 +77,8 @@ fn isolation(node: NodeId, others: &[NodeId]) -> LinkFault {
     LinkFault::Partition(vec![BTreeSet::from([node]), others])
 }
 
-/// Runs a scenario on the cluster. When `stopped` becomes true, the scenario cleans up and ends.
+/// Runs `scenario` on the cluster `name`, and sends its progress and result to the dashboard through `outbox`. When
+/// `stopped` becomes true, the scenario cleans up and ends.
 pub async fn run_scenario(
     name: ClusterName,
     scenario: Scenario,

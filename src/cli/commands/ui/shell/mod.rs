@@ -54,8 +54,8 @@ pub struct OwnedCluster {
     pub ready: Option<Box<ClusterStatus>>,
 }
 
-/// Shows the dashboard until the user quits or the cluster ends. Fails if the terminal or the signal handlers
-/// cannot be set up.
+/// Shows the dashboard until the user quits or the cluster ends. `launched` is the cluster's supervisor, if the cluster
+/// was started for this dashboard. Fails if the terminal cannot be used or the signal handlers cannot be set up.
 pub async fn run(
     name: ClusterName,
     theme: Theme,

@@ -17,8 +17,10 @@ const REFRESH: Duration = Duration::from_secs(1);
 /// Retry interval while the cluster is not running.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
-/// Forwards updates from the cluster's supervisor to the UI through `outbox`, until `outbox` is closed. When the
-/// connection is lost, sends `Message::Lost` and reconnects.
+/// Forwards the status of the cluster `name` to the dashboard through `outbox`, until `outbox` is closed. Also forwards
+/// the cluster's events if `ownership` says that the cluster was already running.
+///
+/// When the connection to the supervisor is lost, sends `Message::Lost` and reconnects.
 pub async fn run(name: ClusterName, ownership: Ownership, outbox: Sender<Message>) {
     loop {
         let Err(error) = forward(&name, ownership, &outbox).await;

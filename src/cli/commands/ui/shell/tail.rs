@@ -17,7 +17,8 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 /// Number of bytes that are read from the end of an existing log.
 const TAIL: u64 = 64 << 10;
 
-/// Polls the nodes' log files and sends new lines to the dashboard through `outbox`.
+/// Polls the nodes' log files and sends new lines to the dashboard through `outbox`. `status` supplies the current list
+/// of nodes. Never returns.
 pub async fn run(status: watch::Receiver<Option<Box<ClusterStatus>>>, outbox: Sender<Message>) {
     let mut polls = interval(POLL_EVERY);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -135,7 +135,8 @@ fn notes(status: &ClusterStatus, room: u16) -> u16 {
     (wrong(status).len() as u16).min(most)
 }
 
-/// Draws the table of nodes, and the cluster's problems below it. Draws nothing without a connection.
+/// Draws the dashboard's table of nodes, and the cluster's problems below it. Draws nothing while the dashboard is not
+/// connected to the cluster.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let Some(status) = model.status() else {
         return;

@@ -26,7 +26,8 @@ const DEFAULT: i32 = -1;
 /// The first version whose response has the topic's configs (KIP-525).
 const CONFIGS: i16 = 5;
 
-/// Creates the valid topics. Each topic has its own result.
+/// Handles CreateTopics: creates the requested topics, or only checks them if `validate_only` is set. Each topic
+/// succeeds or fails on its own.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

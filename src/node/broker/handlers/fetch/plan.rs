@@ -103,6 +103,7 @@ fn length_to_lost_marker(records: &[u8], aborted: &[AbortedTransaction]) -> Opti
     None
 }
 
+/// Whether a Fetch request comes from a consumer rather than a follower. A consumer sends a negative replica id.
 pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
     is_consumer(match version {
         REPLICA_STATE.. => request.replica_state.replica_id,
@@ -202,8 +203,8 @@ impl FetchBudget {
         (self.is_first || limit > 0).then_some(limit)
     }
 
-    /// Charges `records` to the budget and returns them, or returns empty bytes if they do not fit. The first records
-    /// of a response are always accepted.
+    /// Returns `records` if they fit in the Fetch response and in `partition_max_bytes`, and subtracts their size from
+    /// the budget. Otherwise returns empty bytes. The first records of a response are always accepted.
     pub fn accept(&mut self, records: Bytes, partition_max_bytes: i32) -> Bytes {
         if records.is_empty() {
             return records;

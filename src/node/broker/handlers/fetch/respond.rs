@@ -24,7 +24,8 @@ const IDS: i16 = 13;
 /// The first version whose errors name the current leader (KIP-951).
 const LEADERS: i16 = 16;
 
-/// Response to a request that is rejected as a whole.
+/// Builds the response that rejects a whole Fetch request with `error`. In older versions, each requested partition
+/// carries the error code.
 pub fn refused(version: i16, request: &FetchRequest, error: ResponseError) -> FetchResponse {
     if version >= TOP_ERROR {
         return FetchResponse::default().with_error_code(error.code());

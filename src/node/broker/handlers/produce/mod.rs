@@ -112,8 +112,10 @@ pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest)
     }
 }
 
-/// Enqueues the appends of a Produce request, in order, and returns a handle to await their results. For a
-/// transactional request, `guards` must come from [`verify`], which checks that each partition belongs to the
+/// Enqueues the appends of a Produce request, in order, and returns a handle to await their results. Only the
+/// `client_id` `__admin_client` may write to internal topics.
+///
+/// For a transactional request, `guards` must come from [`verify`], which checks that each partition belongs to the
 /// transaction.
 pub fn start(
     cx: &HandlerContext,

@@ -83,7 +83,8 @@ pub fn reject_unverified(
     }
 }
 
-/// Whether, at this Produce version, the coordinator adds partitions to the transaction or only verifies them.
+/// Returns what the transaction coordinator must do for a Produce request of this `version`. For newer versions, it
+/// adds the partition to the transaction. For older ones, it only verifies that the client has added it.
 pub fn partition_check(version: i16) -> PartitionCheck {
     match version {
         ADDS_PARTITIONS.. => PartitionCheck::Add,

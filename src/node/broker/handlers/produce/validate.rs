@@ -30,7 +30,8 @@ pub struct ValidatedRequest {
     pub batches: Vec<CheckedBatch>,
 }
 
-/// Whether the validation has to decompress or compress a batch.
+/// Whether validating `request` involves compression: one of its batches is compressed, or the `compression.type` of
+/// one of its topics names a codec.
 pub fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
     let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
     let is_compressed = |batch: &Bytes| {
@@ -51,8 +52,8 @@ pub fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
     })
 }
 
-/// Validates each batch of a request. Once [`MAX_TIME`] or [`MAX_BYTES`] is used up, the remaining
-/// batches get a retriable error.
+/// Checks each batch of a Produce request, and returns the request with one result per batch. Once the checks have used
+/// up [`MAX_TIME`] or [`MAX_BYTES`], the remaining batches get a retriable error.
 pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> ValidatedRequest {
     let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
     let validator = BatchValidator {

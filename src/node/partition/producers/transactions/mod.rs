@@ -162,11 +162,12 @@ impl ProducerTable {
         }
     }
 
-    /// Checks a new batch against its producer's transaction state. `guard` is `Some` for a transactional batch.
+    /// Checks that a producer's transaction state allows it to append a new batch. For a transactional batch, `guard`
+    /// is an earlier snapshot of that state. For any other batch it is `None`.
     ///
-    /// Fails with the retriable `NotEnoughReplicas` if a marker was written after `guard` was taken, because the batch
-    /// may belong to the next transaction. Fails with `InvalidTxnState` for a non-transactional batch in an open
-    /// transaction.
+    /// Fails with the retriable `NotEnoughReplicas` if a commit or abort marker was written since the snapshot, because
+    /// the batch may belong to the next transaction. Fails with `InvalidTxnState` for a non-transactional batch in an
+    /// open transaction.
     pub fn check_transaction(
         &self,
         producer_id: i64,
@@ -192,8 +193,8 @@ impl ProducerTable {
         }
     }
 
-    /// Applies a marker, which has this offset in the log. It also fences earlier epochs of the
-    /// producer, whether a transaction is open or not.
+    /// Commits or aborts a producer's open transaction, as `marker` specifies. `offset` is the marker's offset in the
+    /// log. Also fences earlier epochs of that producer, even if no transaction is open.
     pub fn end_transaction(&mut self, marker: &Marker, offset: i64) {
         let producer = self.active(marker.producer_id, marker.producer_epoch);
         if marker.producer_epoch > producer.epoch {

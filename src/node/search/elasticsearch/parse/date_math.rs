@@ -30,8 +30,8 @@ enum Unit {
 /// Maximum steps of date math in one expression.
 const MAX_STEPS: usize = 16;
 
-/// Reads a JSON value as ms since the epoch. Text is parsed as a date expression. Fails unless the value is
-/// an integer or a valid expression.
+/// Reads a JSON value as ms since the epoch. Text is a date expression, in which `now` means `now_ms`. `rounding`
+/// selects the first or last ms of a period such as a day. Fails unless the value is an integer or a date expression.
 pub fn of_value(value: &Value, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     match value {
         Value::Number(number) => match number.as_i64() {
@@ -43,7 +43,8 @@ pub fn of_value(value: &Value, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     }
 }
 
-/// Reads a date expression as ms since the epoch. Fails unless it is a date or date math such as `now-1h`.
+/// Parses `text` into ms since the epoch. Fails unless it is a date or date math such as `now-1h`. If it names a whole
+/// period, such as a day, `rounding` selects the first or the last ms.
 pub fn of_text(text: &str, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     match expression(text, now_ms, rounding) {
         Some(ms) => Ok(ms),

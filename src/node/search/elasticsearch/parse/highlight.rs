@@ -16,8 +16,8 @@ const MOST: usize = 100_000;
 const OPTIONS: &str = "pre_tags, post_tags, fragment_size, number_of_fragments, \
                        require_field_match, type";
 
-/// Parses `highlight` of the body. Fails on an invalid option, no or too many fields, or fields with
-/// different options.
+/// Parses the `highlight` object of a search request. The matches of `query` will be highlighted. Fails if an option is
+/// unknown or has a wrong value, if there are no or too many fields, or if the fields have different options.
 pub fn highlight(value: &Value, query: &Query) -> Parsed<Highlight> {
     let object = RequestObject::new("highlight", value, &format!("{OPTIONS}, fields"))?;
     let default = Highlight {

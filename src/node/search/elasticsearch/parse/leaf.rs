@@ -91,8 +91,10 @@ pub fn one_term(field: &Field, value: Scalar) -> Query {
     }
 }
 
-/// Builds a query that matches the words of `text` in `field`. Text such as `404` or `true` also matches the number or
-/// boolean. Fails if the field holds only numbers or dates and `text` does not parse as such a value.
+/// Builds a query that matches the words of `text` in `field`. `words` selects whether any or every word must match.
+/// Text such as `404` or `true` also matches the number or boolean.
+///
+/// Fails if the field holds only numbers or dates and `text` does not parse as such a value.
 pub fn in_field(field: &Field, text: String, words: Operator) -> Parsed<Query> {
     if has_values(field) {
         // Only the value `now` needs the current time, and an exact match with `now` is useless. So
@@ -146,7 +148,8 @@ pub fn phrase_query(field: &Field, text: String, slop: u32) -> Parsed<Query> {
     Ok(any_of(std::iter::once(query).chain(span)))
 }
 
-/// Parses a `match_phrase` query. Fails on an invalid field, value or option.
+/// Parses an Elasticsearch `match_phrase` query. Fails if the field cannot be searched, the text does not fit the
+/// field's type, an option is unknown or malformed, or `slop` exceeds `MAX_SLOP`.
 pub fn phrase(body: &Value) -> Parsed<Query> {
     let leaf = FieldClause::read("match_phrase", body, "query", "query, boost, slop")?;
     let slop = leaf.options.map(|options| options.count("slop"));
@@ -162,8 +165,9 @@ pub fn checked_slop(slop: usize) -> Parsed<u32> {
     Ok(slop as u32)
 }
 
-/// Parses a `multi_match` query. Fails on an invalid field or option, an unsupported `type`, or too many
-/// clauses.
+/// Parses an Elasticsearch `multi_match` query, which searches several fields for one text. Each field counts toward
+/// the request's clause limit in `scope`. Fails on a field that cannot be searched, an unknown or malformed option, an
+/// unsupported `type`, or too many clauses.
 pub fn multi_match(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     let known = "query, fields, type, operator, slop, boost";
     let object = RequestObject::new("multi_match", body, known)?;
@@ -197,14 +201,16 @@ pub fn multi_match(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     boosted(query, object)
 }
 
-/// Parses a `term` query. Fails on an invalid field, value or option.
+/// Parses a `term` query, which matches an exact value. `scope` supplies the time for `now` in dates. Fails if `body`
+/// is malformed, the field or an option is unsupported, or the value does not fit the field.
 pub fn term(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     let leaf = FieldClause::read("term", body, "value", "value, boost")?;
     let value = std::slice::from_ref(leaf.value);
     leaf.boosted(exactly(&leaf.field, value, scope.now_ms)?)
 }
 
-/// Parses a `terms` query. Fails unless it has one field with an array of at most `MAX_VALUES` valid values.
+/// Parses an Elasticsearch `terms` query. `scope` supplies the value of `now` in dates. Fails unless the query has
+/// exactly one field with an array of at most `MAX_VALUES` values that fit the field's type.
 pub fn terms(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     let object = RequestObject::open("terms", body)?;
     let mut named = object.entries().filter(|(key, _)| *key != "boost");
@@ -257,7 +263,8 @@ pub fn wildcard(field: &Field, text: String) -> Parsed<Query> {
     Ok(Query::Wildcard { field, pattern })
 }
 
-/// A query for terms in `field` that match the regular expression `text`. Fails if it is invalid or too large.
+/// Builds a query for terms in `field` that match the regular expression `text`. Fails if the expression has a syntax
+/// error or exceeds a size limit.
 pub fn regexp(field: &Field, text: String) -> Parsed<Query> {
     let pattern = checked_regex(text)?;
     let field = field.clone();
@@ -294,7 +301,8 @@ pub fn checked_regex(pattern: String) -> Parsed<String> {
     invalid(format!("[regexp] [{}] {why}", shown(&pattern)))
 }
 
-/// Parses an `exists` query. Fails on a missing or invalid `field`, or an unknown option.
+/// Parses an Elasticsearch `exists` query, which matches the records that have a value in a field. Fails if `field` is
+/// missing or cannot be searched, or an option is unknown or malformed.
 pub fn exists(body: &Value) -> Parsed<Query> {
     let object = RequestObject::new("exists", body, "field, boost")?;
     boosted(has_field(field(object.required_text("field")?)?), object)
@@ -308,8 +316,8 @@ pub fn has_field(field: Field) -> Query {
     }
 }
 
-/// Parses an `ids` query. An id has the form `PARTITION-OFFSET`. Fails if there are too many ids, or if one
-/// is not a string.
+/// Parses an Elasticsearch `ids` query. An id has the form `PARTITION-OFFSET` and counts toward the clause limit in
+/// `scope`. Fails if `values` is missing, there are too many ids, or an id is not a string.
 pub fn ids(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     let object = RequestObject::new("ids", body, "values, boost")?;
     let values = list(object.required("values")?);

@@ -109,7 +109,7 @@ impl<'a> RequestObject<'a> {
     }
 }
 
-/// Whether a comma-separated list has this name.
+/// Whether `name` is an item of `names`, a list with a comma and a space between items, such as `"query, boost"`.
 pub fn lists(names: &str, name: &str) -> bool {
     names.split(", ").any(|listed| listed == name)
 }
@@ -128,7 +128,8 @@ pub fn invalid<T>(reason: impl Into<String>) -> Parsed<T> {
     Err(ErrorResponse::parsing(reason))
 }
 
-/// The error for a value of the wrong type.
+/// Builds the error for a JSON value of the wrong type, such as `[ids.values] must be an array of strings, not a
+/// number`. `place` is the path of `value` in the request.
 pub fn wrong_type(place: &str, expected: &str, value: &Value) -> ErrorResponse {
     let kind = match value {
         Value::Null => "null",

@@ -10,8 +10,8 @@ use crate::node::search::Query;
 const SERVED: &str = "match, match_phrase, multi_match, term, terms, range, prefix, wildcard, regexp, \
                       exists, ids, bool, constant_score, dis_max, query_string, match_all, match_none";
 
-/// Parses Elasticsearch's query DSL. Fails if a clause is invalid or unsupported, or if the query is too deep
-/// or has too many clauses.
+/// Parses Elasticsearch's query DSL. `scope` counts the request's clauses and supplies the time for `now` in dates.
+/// Fails if a clause is malformed or unsupported, or if the query is too deep or has too many clauses.
 pub fn query(value: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     nested(value, scope, 1)
 }
@@ -52,7 +52,8 @@ fn several(value: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Vec<
         .collect()
 }
 
-/// Applies the object's `boost`, if it has one. Fails if it is not a number.
+/// Returns `query` with its scores multiplied by the `boost` field of `object`, which defaults to 1. Fails if `boost`
+/// is not a number.
 pub fn boosted(query: Query, object: RequestObject) -> Parsed<Query> {
     let by = object.float("boost")?;
     Ok(weighted(query, by.map_or(1.0, |by| by as f32)))
@@ -95,9 +96,9 @@ fn boolean(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query
     boosted(query, object)
 }
 
-/// Parses `minimum_should_match`: how many of `count` clauses must match, such as `2` or `"75%"`. A negative
-/// value such as `-1` or `"-25%"` is the number or share of clauses that need not match. Fails on any other
-/// form.
+/// Parses `minimum_should_match`, such as `2` or `"75%"`, and returns how many of `count` clauses must match. Returns
+/// `default` if `value` is `None`. A negative value such as `-1` or `"-25%"` is the number or share of clauses that
+/// need not match. Fails on any other form.
 pub fn at_least(value: Option<&Value>, count: usize, default: usize) -> Parsed<usize> {
     let parsed = match value {
         None => return Ok(default),

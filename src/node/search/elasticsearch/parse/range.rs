@@ -45,8 +45,10 @@ pub fn range(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     boosted(range.query()?, object)
 }
 
-/// Builds a range query on `field`. In a date bound, a four-digit number is a year, and any other number is ms since
-/// the epoch. Fails if a bound is not a valid value for the field.
+/// Builds a range query on `field`. `ends` holds the lower and upper bound, and `scope` supplies the time for `now` in
+/// dates. Fails if a bound cannot be read as the field's type.
+///
+/// In a date bound, a four-digit number is a year, and any other number is ms since the epoch.
 pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query> {
     let range = WrittenRange {
         field,

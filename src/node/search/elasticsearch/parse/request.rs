@@ -67,8 +67,9 @@ pub fn search_params(line: &str) -> Parsed<Params> {
     Params::read(line, &[OPTIONS, HINTS, TOPICS])
 }
 
-/// Parses a `_search` request. URL parameters override the keys of `body`, which is null if the request has
-/// no body. Fails on an unknown key, an invalid value or an exceeded limit.
+/// Parses a `_search` request. URL parameters override the keys of `body`, which is null if the request has no body.
+/// `now_ms` is the value of `now` in date expressions. Fails on an unknown key, a malformed value, or an exceeded limit
+/// such as the number of clauses.
 pub fn search_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchRequest> {
     let empty = Value::Object(Map::new());
     let body = if body.is_null() { &empty } else { body };
@@ -200,8 +201,8 @@ pub fn count_params(line: &str) -> Parsed<Params> {
     Params::read(line, &[known, TOPICS])
 }
 
-/// Parses a `_count` request. `body` is null if the request has no body. Fails on an invalid query, or a key
-/// other than `query`.
+/// Parses a `_count` request. `body` is null if the request has no body. `now_ms` is the value of `now` in date
+/// expressions. Fails if the query cannot be parsed, or the body has a key other than `query`.
 pub fn count_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchQuery> {
     let empty = Value::Object(Map::new());
     let body = if body.is_null() { &empty } else { body };

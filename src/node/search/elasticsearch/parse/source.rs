@@ -46,8 +46,8 @@ impl SourceFilter {
         }
     }
 
-    /// A filter by path patterns; without any, it keeps everything. Fails on more than `MAX_PATTERNS`
-    /// patterns.
+    /// Creates a filter that selects which fields of a hit's `_source` are returned. `includes` and `excludes` are
+    /// patterns of field paths; if both are empty, all fields are kept. Fails on more than `MAX_PATTERNS` patterns.
     pub fn paths(includes: Vec<String>, excludes: Vec<String>) -> Parsed<Self> {
         if includes.len() + excludes.len() > MAX_PATTERNS {
             return invalid(format!("[_source] takes at most {MAX_PATTERNS} patterns"));

@@ -43,6 +43,7 @@ impl<'t> Cursor<'t> {
         self.rest.chars().next()
     }
 
+    /// Skips whitespace, and returns whether the whole query text has been read.
     pub fn is_at_end(&mut self) -> bool {
         self.peek().is_none()
     }
@@ -82,7 +83,8 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Reads `+`, `-`, `!` or `NOT`. `None` if something else comes next.
+    /// Reads the operator that makes the next clause required (`+`) or excluded (`-`, `!` or `NOT`). Returns `None` if
+    /// something else comes next.
     pub fn occur(&mut self) -> Option<Occur> {
         if self.take("+") {
             Some(Occur::Must)

@@ -24,8 +24,8 @@ const MAX_BYTES: usize = 16 << 10;
 /// The fields that are searched for words without a field name, with their weights.
 type Fields = [(Field, f32)];
 
-/// Parses a `query_string` query. Fails on a syntax error, an invalid field or option, or a query that
-/// exceeds a limit.
+/// Parses a `query_string` query (Lucene syntax). `depth` is how deeply it is nested in other queries. Fails on a
+/// syntax error, an invalid field or option, or a query that exceeds a limit.
 pub fn query_string(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query> {
     const KNOWN: &str = "query, default_field, fields, default_operator, minimum_should_match, \
                          boost, lenient";
@@ -52,8 +52,10 @@ pub fn query_string(body: &Value, scope: &mut ParseContext, depth: usize) -> Par
     boosted(reader.read(text, &fields, depth)?, object)
 }
 
-/// Parses the URL parameter `q`, with the values of `df` and `default_operator`. Fails on a syntax error, an
-/// invalid field or option, or a query that exceeds a limit.
+/// Parses `text`, the Lucene query in the URL parameter `q`. `default_field` and `operator` are the parameters `df` and
+/// `default_operator`. `scope` supplies the current time and counts the request's clauses.
+///
+/// Fails on a syntax error, an invalid field or operator, or a query that exceeds a limit.
 pub fn line(
     text: &str,
     default_field: Option<&str>,

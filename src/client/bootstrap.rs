@@ -60,11 +60,11 @@ async fn parse_one(word: &str) -> Result<SocketAddr, BootstrapError> {
     resolve(host, port).await.ok_or_else(wrong)
 }
 
-/// Returns the first broker that answers and knows a controller, with its view of the cluster (without topics).
-/// `timeout` applies to each broker.
+/// Connects to one of the `bootstrap` brokers. Returns the connection and the broker's cluster metadata, without
+/// topics. `timeout` applies to each broker.
 ///
-/// Falls back to a broker that knows no controller if all others fail or take longer than [`SLOW`]. Fails if the
-/// list is empty or no broker answers.
+/// Prefers a broker that knows the controller, but waits only briefly ([`SLOW`]) for one after another broker has
+/// answered. Fails if the list is empty or no broker answers.
 pub async fn any(
     bootstrap: &[SocketAddr],
     timeout: Duration,
@@ -100,8 +100,8 @@ async fn view_of(addr: SocketAddr, timeout: Duration) -> Result<(Admin, ClusterV
     within(addr, timeout, asking).await
 }
 
-/// Waits up to [`LISTING_TIMEOUT`] until every reachable broker lists `topic` in its metadata. Apache Kafka
-/// confirms a topic's creation before its brokers know the topic.
+/// Waits until every reachable broker lists `topic` in its metadata. Gives up silently after [`LISTING_TIMEOUT`]. The
+/// wait is needed because Apache Kafka confirms a topic's creation before its brokers know the topic.
 pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
     let lacks = |view: ClusterView| {
         view.topic(topic)

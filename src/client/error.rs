@@ -90,7 +90,7 @@ impl ErrorCode {
         (code != 0).then_some(Self(code))
     }
 
-    /// Returns every code other than 0 as an error.
+    /// Converts a Kafka error code to a `Result`: `Ok` for 0, and `Err` for any other code.
     pub fn check(code: i16) -> Result<(), Self> {
         Self::of(code).map_or(Ok(()), Err)
     }

@@ -27,8 +27,8 @@ pub struct BrokerProfile {
 }
 
 impl BrokerProfile {
-    /// Applies this profile (API version limits and an identity check) to every connection that this process opens to
-    /// the broker at `addr` from now on.
+    /// Applies this profile to all new connections from this process to the broker at `addr`. A profile can cap the API
+    /// versions that a connection uses, and verify that it has reached the expected broker.
     pub fn register(self, addr: SocketAddr) {
         let mut profiles = PROFILES.write().unwrap_or_else(PoisonError::into_inner);
         profiles.insert(addr, self);

@@ -67,14 +67,15 @@ impl TransactionalProducer {
             .with_group_id(group_id(group))
     }
 
-    /// Prepares a Produce request for a transaction: adds the transactional id, and picks the API version that matches
-    /// this producer's transaction protocol.
+    /// Adds this producer's transactional id to a Produce request, and picks the request's API version. The version
+    /// tells the broker whether to add the partitions to the transaction itself (KIP-890).
     pub fn produce(&self, request: ProduceRequest) -> InVersion<ProduceRequest> {
         self.versioned(request.with_transactional_id(Some(self.id.clone())), 12)
     }
 
-    /// Builds the request that commits a partition's next offset to read as part of the transaction. The group
-    /// must have no members.
+    /// Builds a TxnOffsetCommit request (KIP-98), which commits `offset` for the consumer group `group` as part of the
+    /// transaction. `offset` is the next offset to read. The request carries no member id, so the group must have no
+    /// members.
     pub fn commit_offset(
         &self,
         group: &str,

@@ -185,8 +185,8 @@ impl ClusterSpec {
         })
     }
 
-    /// Returns the port that brokers list for `node` in Metadata responses. If clients may bypass the proxies in front
-    /// of the nodes, this is the node's own Kafka port.
+    /// Returns the port that brokers list for `node` in Metadata responses. If clients must connect through a
+    /// fault-injecting proxy, this is the proxy's port. Otherwise it is the node's own Kafka port.
     pub fn port_in_metadata(&self, node: NodeId) -> u16 {
         match &self.client_links {
             Some(relays) if relays.can_be_bypassed => self.ports.of(node).kafka,

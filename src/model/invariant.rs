@@ -106,7 +106,7 @@ impl Invariant {
         }
     }
 
-    /// The name that users see in messages and reports. JSON has [`Self::name`] instead.
+    /// Returns the invariant's human-readable name for messages and reports, such as `acked is durable`.
     pub fn words(self) -> &'static str {
         match self {
             Self::AckedIsDurable => "acked is durable",

@@ -93,9 +93,11 @@ impl Settings {
         Self::parse_for(&Engine::Own, words)
     }
 
-    /// Parses `KEY=VALUE` settings for the broker implementation `engine`. For the built-in broker, fails as
-    /// [`Self::parse`] does. For an external broker, fails only if the first word has no `=` or the broker accepts no
-    /// settings.
+    /// Parses `KEY=VALUE` settings for the broker implementation `engine`. For the built-in broker, fails on a word
+    /// without `=`, an unknown key or an invalid value.
+    ///
+    /// An external broker's values may contain commas, so a word without `=` continues the previous value. Parsing then
+    /// fails only if the first word has no `=`, or the broker accepts no settings.
     pub fn parse_for<'a>(
         engine: &Engine,
         words: impl IntoIterator<Item = &'a str>,

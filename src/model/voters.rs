@@ -14,8 +14,10 @@ pub struct Voters {
 }
 
 impl Voters {
-    /// The voters of Raft `configurations` (two during joint consensus), sorted by `order`, which lists the preferred
-    /// leader first. Voters that are not in `order` come last.
+    /// Creates the voter set of a Raft group. `configurations` holds one list of voters, or two during a membership
+    /// change (joint consensus).
+    ///
+    /// The voters are sorted as in `order`, which starts with the preferred leader. Unlisted voters come last.
     pub fn new(order: &[NodeId], configurations: Vec<Vec<NodeId>>) -> Self {
         let mut all: Vec<NodeId> = configurations.iter().flatten().copied().collect();
         let rank = |node: &NodeId| order.iter().position(|other| other == node);
@@ -27,8 +29,8 @@ impl Voters {
         }
     }
 
-    /// Creates the voter set of a Raft group that is not in joint consensus. The first of `nodes` is the preferred
-    /// leader.
+    /// Creates the voter set of a Raft group that has no membership change in progress. The first of `nodes` is the
+    /// preferred leader.
     pub fn uniform(nodes: &[NodeId]) -> Self {
         Self::new(nodes, vec![nodes.to_vec()])
     }
@@ -39,12 +41,13 @@ impl Voters {
         self.all.iter().copied()
     }
 
-    /// Whether `node` is a voter in any configuration.
+    /// Whether `node` is a Raft voter. During a membership change, both the old and the new voters count.
     pub fn contains(&self, node: NodeId) -> bool {
         self.all.contains(&node)
     }
 
-    /// Whether the voters for which `counts` returns true are a majority in every Raft configuration.
+    /// Whether `counts` returns true for a majority of the Raft voters. During a membership change, this must hold for
+    /// both the old and the new voters.
     pub fn have_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         self.configurations.iter().all(|voters| {
             let accepted = voters.iter().filter(|voter| counts(**voter));

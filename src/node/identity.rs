@@ -65,7 +65,8 @@ impl StoredIndex {
         self.index.load(Ordering::Acquire)
     }
 
-    /// Writes the metadata log index `index` to disk durably. Fails if a write or sync fails.
+    /// Replaces the stored value with `index`, a position in the metadata log, and syncs it to disk. Fails if the write
+    /// or sync fails.
     pub async fn set(&self, index: u64) -> std::io::Result<()> {
         let (dir, name) = (self.dir.clone(), self.name);
         tokio::task::spawn_blocking(move || write_sealed(&dir, name, &IndexFile { index }))

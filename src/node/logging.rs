@@ -19,7 +19,8 @@ fn partition_names() -> MutexGuard<'static, BTreeMap<String, String>> {
     NAMES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Makes log lines show this partition as `topic/index` instead of its group id.
+/// Registers a readable name for the partition with the Raft group id `id`. Log lines then show a name such as
+/// `orders/0` instead of the id.
 pub fn name_partition(id: GroupId, topic: &str) {
     partition_names().insert(id.to_string(), format!("{topic}/{}", id.partition));
 }

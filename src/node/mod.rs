@@ -40,9 +40,10 @@ pub use self::storage::fuzz::damage_and_recover;
 /// Upper limit for a node's worker threads. More threads would only wake each other more often.
 const MAX_WORKERS: usize = 4;
 
-/// Runs one node until it is asked to stop, and returns its exit status. Call it on the main thread
-/// before any other thread exists: it asks Linux to kill this process when the parent exits, and
-/// Linux forgets that request when the calling thread ends.
+/// Runs one node until it is asked to stop or hits a fatal error, and returns its exit status.
+///
+/// Call it on the main thread, before any other thread exists. It sets Linux's parent-death signal (`PDEATHSIG`), which
+/// lasts only as long as the calling thread.
 pub fn run(spec: &NodeSpec) -> NodeExit {
     if let Err(error) = shutdown::bind_to_parent(spec.parent_pid) {
         return fatal(&error);

@@ -4,8 +4,8 @@ use std::io::Write;
 
 use crate::model::NodeReport;
 
-/// Sends `report` to the parent process as one JSON line on stdout. Errors are ignored: the node notices the exit of
-/// its parent on stdin.
+/// Sends `report` to the parent process as one JSON line on stdout. Write errors are ignored. They mean that the parent
+/// is gone, which the node detects anyway when its stdin closes.
 pub fn report(report: &NodeReport) {
     let mut line = serde_json::to_string(report).expect("a report is plain data");
     line.push('\n');

@@ -49,8 +49,9 @@ impl Retry {
         );
     }
 
-    /// Records the result of one attempt at the operation `what`, such as "compact the log". `failure` holds the
-    /// affected Raft group and the cause. `None` means success and ends the retries.
+    /// Records whether an attempt at the operation `what`, such as "compact the log", has failed. `failure` holds the
+    /// affected Raft group and the cause, or is `None` after a success. The node's status reports the failure until an
+    /// attempt succeeds.
     pub fn record_attempt(&mut self, what: &'static str, failure: Option<(GroupId, impl Display)>) {
         match failure {
             Some((group, why)) => self.record_failure(what, group, why),

@@ -44,7 +44,8 @@ impl ProcessInfo {
     }
 }
 
-/// The file descriptors of this process. Includes the one used to read `/dev/fd`, which is closed on return.
+/// Lists this process's file descriptors from `/dev/fd`. The list is empty if that directory cannot be read. One listed
+/// descriptor is already closed: the one that was used to read the directory.
 pub fn open_files() -> Vec<std::os::fd::RawFd> {
     let entries = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
     entries

@@ -77,8 +77,8 @@ impl PortLease {
     /// Reserves a port on `ip` for each node's Kafka proxy (relay), and returns the ports. Fails if a port is taken or
     /// `ip` is not a local address.
     ///
-    /// A proxy normally uses the same port number as its node. On two addresses that would collide with the node: on
-    /// 127.0.0.1 the kernel chooses the port, and on 0.0.0.0 a fixed offset is added.
+    /// A proxy uses its node's port number unless the two would collide. So if `ip` is 127.0.0.1, the kernel chooses a
+    /// free port. If it is 0.0.0.0, a fixed offset is added to the node's port.
     pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
         let ports = self.plan.0.iter().map(|node| {
             let wanted = match ip {
@@ -119,8 +119,8 @@ pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError>
     })
 }
 
-/// Returns all ports of a plan that are taken now. Leases none. Fails if a port cannot be locked or bound for
-/// another reason.
+/// Returns the ports of `plan` that are already in use. Tests each port by reserving it and releasing it at once. Fails
+/// if locking or binding a port gives an error other than "in use".
 pub fn find_taken(locks: &PortLocks, plan: &PortPlan) -> Result<Vec<PortTaken>, LeaseError> {
     let available = families();
     let mut found = Vec::new();

@@ -55,8 +55,8 @@ impl PortLocks {
         })
     }
 
-    /// Locks a port without waiting. Fails on an I/O error of the lock file; a lock that is already held is
-    /// not an error.
+    /// Tries to take the lock file of `port` without waiting. Returns the lock, or [`LockAttempt::Held`] if it is
+    /// already taken. Fails on an I/O error.
     pub fn lock(&self, port: u16) -> Result<LockAttempt, LockError> {
         let path = self.directory.join(format!("{port}.lock"));
         let file = OpenOptions::new()

@@ -135,8 +135,8 @@ pub fn probe(port: u16, family: Family) -> io::Result<()> {
     bind(family.address(port))?.listen(1)
 }
 
-/// Reserves a port. The socket is bound but does not listen, so that connections are refused and only
-/// SO_REUSEPORT sockets of this user can bind the same port. Fails if the port is taken.
+/// Reserves a loopback port by binding a socket without listening on it. Only this user's `SO_REUSEPORT` sockets can
+/// then bind the port, and connections are refused until one of them listens. Fails if the port is taken.
 pub fn reserve(port: u16, family: Family) -> io::Result<Socket> {
     let socket = socket(family)?;
     socket.set_reuse_port(true)?;

@@ -65,8 +65,8 @@ impl From<SearchPortUse> for PortLayout {
 }
 
 impl PortLayout {
-    /// The base port that the engine hardcodes for `service`: a node listens on base + node id. `None` if the port
-    /// is configurable.
+    /// Returns the base port of `service` if the broker implementation hardcodes it. Each node then listens on that
+    /// port plus its node id. Returns `None` if the port is configurable.
     pub fn fixed(&self, service: Service) -> Option<u16> {
         Some(*self.engine.file()?.fixed_ports.get(&service)?.get_ref())
     }

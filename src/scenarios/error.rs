@@ -103,8 +103,8 @@ pub async fn until<T>(
     }
 }
 
-/// Polls `look` until it returns `Ok`, like [`until`] but with a synchronous closure. Fails after `within`; `what`
-/// names the condition in the error.
+/// Calls `look` repeatedly until it returns `Ok`, and returns that value. Fails if this takes longer than `within`;
+/// `what` names the awaited condition in the error. For an async closure, use [`until`].
 pub async fn until_now<T>(
     what: &str,
     within: Duration,

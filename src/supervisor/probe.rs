@@ -101,8 +101,8 @@ pub async fn metadata_within(
     admin::metadata(loopback(port), Some(topics), within).await
 }
 
-/// Completes `status` with what only the running nodes know: their [`NodePartitionStats`], the operations that they are
-/// retrying, data losses and leaderless partitions. Skips nodes that do not respond in time.
+/// Queries the running nodes and adds their details to `status`: partition statistics, operations being retried, data
+/// losses and leaderless partitions. Skips nodes that do not respond in time.
 pub async fn fill_in(status: &mut ClusterStatus) {
     let answers = node_statuses(status).await;
     for answer in &answers {
@@ -153,7 +153,8 @@ pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
-/// Whether a process listens on a loopback port. The kernel answers at once, unless the backlog is full.
+/// Checks whether a process listens on a loopback port by connecting to it. A timeout counts as listening, because it
+/// indicates a full accept queue. Any other error counts as not listening.
 pub fn is_listening(port: u16) -> bool {
     match std::net::TcpStream::connect_timeout(&loopback(port), REFUSAL_TIMEOUT) {
         Ok(_connection) => true,
@@ -182,8 +183,8 @@ pub async fn wait_until_ports_close(
     Ok(())
 }
 
-/// Builds the error for a broker that has detached from the process that launched it, so that signals do not reach the
-/// broker.
+/// Builds the error for a broker that has detached from its launch command, as a daemon does. The supervisor's signals
+/// cannot reach such a broker.
 pub fn detached_broker(cluster: &str, message: String) -> ControlError {
     ControlError::new(ControlErrorCode::Precondition, message)
         .with_problem(cluster, Problem::DetachedBroker)

@@ -38,11 +38,11 @@ fn system(doing: &'static str) -> impl FnOnce(io::Error) -> StartError {
     move |source| StartError::System { doing, source }
 }
 
-/// Runs a cluster until it is stopped. Must be called on the main thread.
+/// Starts a cluster and supervises it until it stops. Must be called on the main thread. Fails if the async runtime,
+/// the directory, the ports or the network proxies cannot be set up.
 ///
-/// `listen` receives every event and runs until the last one. `launcher` completes when the launching process
-/// has exited and the cluster must stop. Fails if the runtime, the directory, the ports or the relays cannot
-/// be set up.
+/// `listen` consumes the cluster's events, and this function waits for it to finish. `launcher` is a future that
+/// signals the exit of the launching process. The cluster stops when it completes.
 pub fn supervise<L, W>(
     user_dirs: &UserDirs,
     spawner: Spawner,
@@ -71,11 +71,11 @@ where
     })
 }
 
-/// The async part of [`supervise`]: runs a cluster until it is stopped. `launcher` completes when the process that
-/// launched the supervisor is gone.
+/// Runs the cluster that `request` describes until it is stopped. This is the async part of [`supervise`]. The cluster
+/// also stops when `launcher` completes, which signals that the launching process has exited.
 ///
-/// Fails if the signal handlers, the directory, the ports or the relays cannot be set up, or an ephemeral directory
-/// cannot be removed.
+/// Fails if the signal handlers, the cluster's directory, the ports or the relays cannot be set up. Also fails if an
+/// ephemeral cluster's directory cannot be removed.
 pub async fn run(
     user_dirs: &UserDirs,
     spawner: Spawner,

@@ -47,7 +47,7 @@ pub(crate) async fn committed(
     partitions: &[u32],
 ) -> Result<OffsetFetchResponse, CallError> {
     let connection = Connection::connect(addr, SOON).await?;
-    let request = offsets::question(group, topic, partitions);
+    let request = offsets::fetch_request(group, topic, partitions);
     let answer = connection.call(request, SOON).await?;
     match offsets::committed(&answer, topic) {
         Ok(_offsets) => Ok(answer),

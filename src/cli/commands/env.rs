@@ -75,8 +75,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         .with_warnings(stopped.into_iter().collect()))
 }
 
-/// The name and value of each environment variable that points clients to this cluster. chronik-dev itself
-/// reads only `CHRONIK_CLUSTER` of them.
+/// Returns the names and values of the environment variables that point clients to this cluster, such as
+/// `BOOTSTRAP_SERVERS`. `CHRONIK_CLUSTER` is for chronik-dev's own commands; the rest are for the user's programs.
 pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let first = spec.ports.0[0];
     let bootstrap = spec.bootstrap();

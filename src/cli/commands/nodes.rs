@@ -134,8 +134,8 @@ pub fn run_timed(printer: &Printer, action: NodeAction, args: &TimedArgs) -> Com
     act(printer, action, (&args.cluster, &args.select, args.lasting))
 }
 
-/// Runs the `start`, `restart` or `resume` command on the selected nodes; these commands take no duration. Fails if the
-/// cluster is not running, or the supervisor cannot apply the action.
+/// Starts, restarts or resumes the nodes that `args` selects, depending on `action`. Fails if the cluster is not
+/// running, or the supervisor cannot carry out the action.
 pub fn run_untimed(printer: &Printer, action: NodeAction, args: &UntimedArgs) -> CommandResult {
     act(printer, action, (&args.cluster, &args.select, None))
 }

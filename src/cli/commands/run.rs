@@ -74,8 +74,8 @@ pub struct Args {
     command: Vec<OsString>,
 }
 
-/// Runs the user's command with an ephemeral cluster. Fails if either cannot be started, or the cluster does
-/// not stop.
+/// Runs the `run` command: starts a temporary cluster, executes the user's program against it, and stops the cluster.
+/// Fails if the cluster or the program cannot be started, or the cluster does not stop.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
     drop(sweep(&user_dirs()));

@@ -46,8 +46,9 @@ enum ContainerAddress {
 }
 
 impl Timing {
-    /// Translates `--like kafka` into the `--set` value that gives the built-in broker Kafka's timing. Returns `None`
-    /// for any other broker implementation, and warns that the flag has no effect unless that broker is Kafka itself.
+    /// Returns the setting that implements `--like kafka`, which gives the built-in broker Apache Kafka's timing.
+    /// Returns `None` if `engine` is an external broker. For an external broker other than Kafka, also warns that the
+    /// flag has no effect.
     pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
         if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {

@@ -45,8 +45,8 @@ impl ClusterNameArgs {
         Cluster { name }
     }
 
-    /// Returns the cluster named by `--cluster`, by default `dev`. Unlike [`choose`](Self::choose), it never
-    /// substitutes a running cluster for `dev`, so it is safe for commands that create clusters or delete data.
+    /// Returns the cluster named by `--cluster`, or `dev` if the option is absent. The choice does not depend on which
+    /// clusters are running, so use this for commands that create clusters or delete data.
     pub fn named(&self) -> Cluster {
         let dev = || "dev".parse().expect("the name is valid");
         Cluster {

@@ -45,9 +45,11 @@ pub struct Target {
 }
 
 impl TargetArgs {
-    /// Finds the broker addresses from `--bootstrap` or `--cluster` (default `dev`). It never substitutes a running
-    /// cluster for `dev`, so it is safe for commands that delete data. Fails if `--bootstrap` is invalid or the
-    /// selected cluster is not running.
+    /// Returns the broker addresses given by `--bootstrap`, or else those of the cluster named by `--cluster` (default
+    /// `dev`). Fails if `--bootstrap` is invalid or that cluster is not running.
+    ///
+    /// Use this for commands that delete data, because [`Self::resolve`] may pick another cluster if `dev` does not
+    /// exist.
     pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
         match self.bootstrap {
             Some(_) => self.resolve(printer).await,
@@ -55,8 +57,10 @@ impl TargetArgs {
         }
     }
 
-    /// Finds the addresses of the brokers. Does not connect to them. Fails if `--bootstrap` is invalid or,
-    /// without it, the cluster is not running.
+    /// Returns the broker addresses given by `--bootstrap`, or else those of the cluster named by `--cluster`. Fails if
+    /// `--bootstrap` is invalid or the cluster is not running.
+    ///
+    /// The default cluster is `dev`. If `dev` does not exist and exactly one cluster is running, uses that one.
     pub async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
         let Some(list) = &self.bootstrap else {
             return Target::of(self.cluster.choose(printer)).await;
@@ -75,8 +79,9 @@ impl TargetArgs {
 }
 
 impl Target {
-    /// Finds the broker addresses of a local cluster. Fails if its spec cannot be loaded, or if it is not
-    /// running, because another program may then have its ports.
+    /// Finds the broker addresses of a local cluster. Fails if the cluster is not running or its saved configuration
+    /// cannot be loaded. The saved ports of a stopped cluster are unsafe to use, because another program may have taken
+    /// them.
     pub async fn of(cluster: Cluster) -> Result<Self, Failure> {
         cluster.spec()?;
         if cluster.is_stopped() {
@@ -184,7 +189,8 @@ impl Target {
             .hint(self.command("topic list"))
     }
 
-    /// Returns `result`. If it is a `NO_TOPIC` error, first adds a hint with an existing name similar to `topic`.
+    /// Adds a "did you mean" hint to `result` if it failed because `topic` does not exist. Asks the brokers for a topic
+    /// with a similar name. Returns `result` unchanged if there is none, or if no broker responds.
     pub async fn suggest_topic<T>(
         &self,
         topic: &str,
@@ -203,8 +209,8 @@ impl Target {
         Err(failure)
     }
 
-    /// Waits until partitions of the topic have had no leader for [`LEADERLESS_AFTER`], and returns them. Never
-    /// returns while all have a leader.
+    /// Polls the brokers until some partitions of `topic` have had no leader for 10 seconds, and returns those
+    /// partitions. Waits forever if that never happens.
     pub async fn leaderless(&self, topic: &str) -> Vec<LeaderlessPartition> {
         let mut since: BTreeMap<u32, Instant> = BTreeMap::new();
         loop {

@@ -73,8 +73,9 @@ pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
     set(RUN_CLUSTERS).is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
 }
 
-/// Returns the environment variable (name and value) that tells a child process that `chronik-dev run` created
-/// `cluster`. If `run` commands are nested, the value also lists the outer clusters. [`is_cluster_of_run`] reads it.
+/// Returns the name and value of an environment variable for the child process of `chronik-dev run`. The variable marks
+/// `cluster` as created by `run`, which [`is_cluster_of_run`] checks. If `run` commands are nested, it also lists the
+/// outer clusters.
 pub fn with_cluster_of_run(cluster: &str) -> (&'static str, String) {
     let outer = set(RUN_CLUSTERS).map(|names| names + " ");
     (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
@@ -122,7 +123,7 @@ fn absolute(key: &str) -> Option<PathBuf> {
         .filter(|path| path.is_absolute())
 }
 
-/// The value of `CHRONIK_SET`, or an empty text.
+/// The cluster settings in the environment variable `CHRONIK_SET`, unparsed. Empty if the variable is not set.
 pub fn settings() -> String {
     set("CHRONIK_SET").unwrap_or_default()
 }

@@ -79,7 +79,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Success with data and no text.
+    /// Creates the result of a successful CLI command, with `data` as its JSON output. Its text output starts empty.
     pub fn new(data: Value) -> Self {
         Self {
             data,

@@ -125,8 +125,8 @@ impl Admin {
         self.check(moved.error_code, moved.error_message.as_ref())
     }
 
-    /// The partitions whose replicas are moving, for example `orders/0`. Fails if no valid response arrives or
-    /// the broker returns an error code.
+    /// Lists the partitions that are being reassigned (KIP-455), as names such as `orders/0`. Fails if no valid
+    /// response arrives or the broker returns an error code.
     pub async fn reassignments(&self) -> Result<Vec<String>, CallError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_topics(None)

@@ -33,7 +33,8 @@ impl Admin {
             .collect())
     }
 
-    /// Removes a member from its group, if it is still there. Fails if this broker is not the coordinator.
+    /// Removes `member` from the consumer group `group`. Also succeeds if the member has already left. Fails if no
+    /// valid response arrives or the broker returns an error, for example because it is not the group's coordinator.
     pub async fn remove_member(&self, group: &str, member: String) -> Result<(), CallError> {
         let request = LeaveGroupRequest::default()
             .with_group_id(group_id(group))

@@ -81,7 +81,8 @@ impl ClusterView {
         known.addr
     }
 
-    /// Converts a Metadata response and resolves the host names of its brokers.
+    /// Builds a view of the cluster from a Metadata response, and resolves the brokers' host names. If a lookup fails,
+    /// that broker is listed without a socket address.
     pub async fn from_answer(answer: MetadataResponse) -> Self {
         let mut brokers = Vec::with_capacity(answer.brokers.len());
         for broker in answer.brokers {

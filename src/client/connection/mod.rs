@@ -83,11 +83,10 @@ impl Connection {
         Ok(Self::over(addr, within(addr, timeout, connecting).await?))
     }
 
-    /// Connects to a broker and negotiates the API versions (KIP-35). Large requests can follow, because this project's
-    /// brokers apply a lower size limit only until a connection's first valid request.
+    /// Connects to a broker and negotiates the API versions (KIP-35). Fails if the broker is unreachable or a step
+    /// exceeds `timeout`. Also fails if the [`BrokerProfile`] registered for `addr` expects a different cluster id.
     ///
-    /// Fails if the broker is unreachable or a step exceeds `timeout`. Fails with a connect error if the broker's
-    /// cluster id is not the one that the [`BrokerProfile`] for `addr` expects.
+    /// This project's brokers accept only small requests on a new connection. The negotiation lifts that limit.
     pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let (mut connection, profile) =
             (Self::connect(addr, timeout).await?, BrokerProfile::of(addr));

@@ -46,15 +46,16 @@ pub fn subscription_with(topic: &str, owned: &[u32]) -> Bytes {
     bytes.freeze()
 }
 
-/// Decodes a cooperative member's subscription and returns the partitions of `topic` that it owns. Fails if the
-/// message is truncated or has an invalid length.
+/// Returns the partitions of `topic` that a consumer group member owns, according to its encoded subscription `bytes`.
+/// Members send this list for cooperative rebalancing (KIP-429). Fails if the message is truncated or has an invalid
+/// length.
 pub fn owned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
     take_topics(&mut bytes)?;
     take_partitions(&mut bytes, topic, MalformedMessage("a subscription"))
 }
 
-/// The topics of a subscription of any version. Later versions only append fields. Fails if the message is
-/// truncated or has an invalid length.
+/// Returns the topics that a consumer group member subscribes to. `bytes` is an encoded ConsumerProtocolSubscription of
+/// any version. Fails if it is truncated or has an invalid length.
 pub fn subscribed(mut bytes: Bytes) -> Result<Vec<String>, MalformedMessage> {
     take_topics(&mut bytes)
 }
@@ -159,8 +160,8 @@ pub fn range(
     shares
 }
 
-/// Removes the partitions `kept` of `topic` from the assignments of all members except `owner`, which still holds them.
-/// `shares` maps member ids to their new assignments.
+/// Prevents other group members from getting partitions that the member `owner` still holds. `kept` lists these
+/// partitions of `topic`. They are removed from the other members' new assignments in `shares`.
 ///
 /// In a cooperative rebalance (KIP-429), `owner` revokes the partitions first, and a second rebalance reassigns them.
 pub fn withhold(

@@ -146,7 +146,8 @@ impl GroupConsumer {
         }
     }
 
-    /// Marks a partition's records before offset `next` as processed.
+    /// Marks a partition's records before offset `next` as processed, so that the next offset commit covers them. Does
+    /// nothing while this consumer is joining its group.
     pub fn done(&mut self, partition: u32, next: i64) {
         if let MembershipState::ActiveGeneration(reading) = &mut self.state {
             reading.done.insert(partition, next);

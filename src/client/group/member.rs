@@ -276,7 +276,7 @@ impl Member {
         topic: &str,
         partitions: &[u32],
     ) -> Result<BTreeMap<u32, Option<i64>>, MembershipError> {
-        let request = offsets::question(&self.group, topic, partitions);
+        let request = offsets::fetch_request(&self.group, topic, partitions);
         let answer = self.call(request, self.timeouts.answer).await?;
         match offsets::committed(&answer, topic) {
             Ok(consumed) => Ok(consumed),

@@ -16,7 +16,7 @@ use crate::client::ErrorCode;
 use crate::client::admin::{group_id, topic_name};
 
 /// An OffsetFetch request for partitions of one topic.
-pub fn question(group: &str, topic: &str, partitions: &[u32]) -> OffsetFetchRequest {
+pub fn fetch_request(group: &str, topic: &str, partitions: &[u32]) -> OffsetFetchRequest {
     let indexes = partitions.iter().map(|partition| *partition as i32);
     let topic = OffsetFetchRequestTopic::default()
         .with_name(topic_name(topic))

@@ -66,8 +66,9 @@ impl OpenBatch {
         self.due.first().map(|one| one.at)
     }
 
-    /// Returns the encoded batch and leaves this one empty. `first` is its first record's number in the
-    /// partition. `identity` is the producer id and base sequence; `None` for a batch without them.
+    /// Encodes the collected records as a batch, and leaves `self` empty. `first` is the number that the partition's
+    /// queue gave the first record. `identity` holds the producer id, epoch and base sequence, or is `None` without
+    /// idempotence.
     pub fn seal(&mut self, first: u64, identity: Option<(ProducerIdentity, i32)>) -> SealedBatch {
         let filled = std::mem::take(self);
         let records = filled.records();
@@ -102,7 +103,8 @@ pub struct SealedBatch {
 }
 
 impl SealedBatch {
-    /// Splits the batch in two; the records keep their numbers. `None` if it has only one record.
+    /// Splits the batch into two batches, each with half of the records, in the same order. Returns `None` if it has
+    /// only one record.
     pub fn halves(&self) -> Option<[Self; 2]> {
         // Parsing cannot fail, because this module built the batch.
         let header = BatchHeader::parse(&self.bytes).ok()?;

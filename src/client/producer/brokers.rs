@@ -94,8 +94,8 @@ impl Brokers {
         }
     }
 
-    /// The current connection to the broker, and its number for [`Brokers::disconnect`]. `None` if
-    /// the broker is not connected.
+    /// Returns the connection to `broker` and its generation number, or `None` if the broker is not connected.
+    /// [`Brokers::disconnect`] takes that number to tell this connection from a later one.
     pub fn connection(&self, broker: NodeId) -> Option<(&Connection, u64)> {
         match self.known.get(&broker) {
             Some(Broker {
@@ -119,8 +119,8 @@ impl Brokers {
         Some((known.addr, known.generation))
     }
 
-    /// Stores the result of connection attempt `generation`, unless a newer one has replaced it. `wire` is
-    /// `None` if connecting failed.
+    /// Stores the new connection `wire` to `broker`, or marks the broker as disconnected if `wire` is `None`.
+    /// `generation` is the number of the connection attempt. The result of an outdated attempt is ignored.
     pub fn dialed(&mut self, broker: NodeId, generation: u64, wire: Option<Connection>) {
         if let Some(known) = self.known.get_mut(&broker)
             && known.generation == generation

@@ -162,8 +162,8 @@ impl Producer {
         }
     }
 
-    /// Fails the expired batches of partitions without a known leader. A batch expires after the delivery timeout
-    /// (`give_up_after`) or the request timeout (`attempt_timeout`), whichever is longer.
+    /// Fails the batches that have waited too long for their partition to get a leader. The limit is the delivery
+    /// timeout or the request timeout, whichever is longer.
     pub fn expire(&mut self, now: Instant) {
         // Even if `give_up_after` is zero, a batch may wait for a leader for `attempt_timeout`.
         let max_age = self

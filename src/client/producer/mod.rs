@@ -188,7 +188,8 @@ impl Producer {
         queue.is_some_and(PartitionQueue::is_busy)
     }
 
-    /// Sends queued records and waits for the next event; `None` if there is nothing to wait for.
+    /// Sends queued records and returns the next event, such as an ack or a failed attempt. Returns `None` if no
+    /// request or retry is pending.
     ///
     /// Cancel safe: no event is lost if the returned future is dropped.
     pub async fn next(&mut self) -> Option<ProducerEvent> {

@@ -51,8 +51,8 @@ pub struct ProducerSettings {
 }
 
 impl ProducerSettings {
-    /// The default settings: idempotent, acks=all, retries for one minute, 5 ms between a failure and the
-    /// lookup of the leader.
+    /// Returns the default settings: an idempotent producer with `acks=all` that retries for up to one minute. After a
+    /// failure, it waits 5 ms before it looks up the leader again.
     pub fn new(bootstrap: Vec<SocketAddr>, topic: impl Into<String>) -> Self {
         Self {
             bootstrap,

@@ -118,7 +118,8 @@ pub fn dialing(
     })
 }
 
-/// Returns a future that waits until `after`, then requests the topic's metadata from the broker at `addr`.
+/// Returns a future that waits until `after`, then requests the metadata of `topic` from the broker at `addr`. The
+/// future yields the metadata, or the error if the request fails.
 pub fn refreshing(addr: SocketAddr, topic: String, after: Instant) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(after.into()).await;
@@ -127,7 +128,8 @@ pub fn refreshing(addr: SocketAddr, topic: String, after: Instant) -> PendingWor
     })
 }
 
-/// Returns a future that waits until `after`, then requests a new producer id from the broker at `addr`.
+/// Returns a future that waits until `after`, then requests a new producer id from the broker at `addr`. The future
+/// yields the id or the request's error.
 pub fn identifying(addr: SocketAddr, after: Instant) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(after.into()).await;

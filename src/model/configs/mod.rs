@@ -344,8 +344,9 @@ impl ConfigLayers<'_> {
         topic.into_iter().chain(dynamic).chain([setting]).collect()
     }
 
-    /// Returns the values of `key` from each config source, which DescribeConfigs calls synonyms. For a topic, the
-    /// default value is included only if the corresponding broker config has a default.
+    /// Returns the value of `key` at each level that sets it, such as topic, broker and default. DescribeConfigs
+    /// reports these as synonyms (KIP-226). For a topic, the default is included only if the corresponding broker
+    /// config has one.
     pub fn synonyms(&self, key: &ConfigKey) -> Vec<ConfigValue> {
         let mut values = self.values(key);
         let has_default = self.topic.is_none() || key.has_broker_default;

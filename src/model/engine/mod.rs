@@ -97,8 +97,8 @@ impl Engine {
         most.map_or(NODES, |most| NODES.min(most.get()))
     }
 
-    /// Returns, by API key, the highest request version to send to this broker implementation. Lists only the APIs for
-    /// which that is lower than the version that the broker advertises.
+    /// Returns the highest request version that works, by API key. An API is listed only if this broker implementation
+    /// advertises higher versions that must be avoided.
     pub fn max_versions(&self) -> BTreeMap<i16, i16> {
         self.file()
             .map(|file| file.max_versions.clone())
@@ -110,7 +110,8 @@ impl Engine {
         self.file().map_or(STOP_GRACE, |file| file.limits.stop)
     }
 
-    /// The time within which the cluster must make progress whenever a quorum can communicate.
+    /// How long a cluster of this broker implementation may stall while a majority of its nodes can communicate.
+    /// Scenarios base their timeouts on this.
     pub fn progress_within(&self) -> Duration {
         self.file()
             .map_or(PROGRESS_TIMEOUT, |file| file.limits.progress)

@@ -7,7 +7,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub struct AppendOrder(Option<CancellationToken>);
 
 impl AppendOrder {
-    /// Whether all earlier requests have enqueued their appends.
+    /// Whether all earlier Produce requests have queued their batches for appending. If so, a new request can append at
+    /// once without overtaking them.
     pub fn is_idle(&self) -> bool {
         self.0.as_ref().is_none_or(CancellationToken::is_cancelled)
     }

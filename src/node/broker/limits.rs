@@ -104,7 +104,8 @@ impl MemoryBudget {
         self.kilobytes.available_permits() / SHARES * 1024
     }
 
-    /// Reserves `bytes` now, or returns `None` if there is too little or other requests wait.
+    /// Reserves `bytes` of the memory budget without waiting. Returns `None` if not enough is free, or if other
+    /// requests are already waiting for memory.
     pub fn try_take(&self, bytes: usize) -> Option<MemoryPermit> {
         let kilobytes = Arc::clone(&self.kilobytes).try_acquire_many_owned(cost(bytes));
         Some(MemoryPermit {
@@ -113,7 +114,8 @@ impl MemoryBudget {
         })
     }
 
-    /// Waits until `bytes` are reserved. The whole budget must be at least that large.
+    /// Waits until `bytes` of the budget are free, and reserves them until the returned permit is dropped. Never
+    /// returns if `bytes` exceeds the whole budget.
     pub async fn take(self, bytes: usize) -> MemoryPermit {
         let kilobytes = self.kilobytes.acquire_many_owned(cost(bytes)).await;
         MemoryPermit {

@@ -23,7 +23,8 @@ const LOG_PAUSE: Duration = Duration::from_secs(10);
 /// Maximum number of reasons that are logged within [`LOG_PAUSE`].
 const LOGGED_REASONS: usize = 100;
 
-/// Accepts and serves connections until `shared.shutdown`. Returns when all of them have ended.
+/// Accepts and serves Kafka connections until `shared.shutdown` is canceled. Then gives the open connections a grace
+/// period to finish, and closes the rest. An error on one connection does not stop the server.
 pub async fn serve<S: FrameHandler>(
     listeners: Vec<TcpListener>,
     shared: Arc<ConnectionContext<S>>,

@@ -109,8 +109,8 @@ impl Cluster {
         Err(ApiError::new(ResponseError::RequestTimedOut, message))
     }
 
-    /// Returns a producer id that this cluster has never assigned before. Fails with
-    /// `CoordinatorNotAvailable` if a new block of ids cannot be committed.
+    /// Returns a producer id that this cluster has never assigned before. Each node reserves ids in blocks through the
+    /// metadata log. Fails with `CoordinatorNotAvailable` if this node needs a new block and cannot reserve one.
     pub async fn allocate_producer_id(&self) -> Result<i64, ResponseError> {
         let ids = || self.producer_ids.lock().expect("no holder panics");
         // A new producer must be younger than every topic: see `TopicImage::next_producer_id`.
@@ -178,8 +178,11 @@ impl Cluster {
         index.map_err(|_| ResponseError::RequestTimedOut)
     }
 
-    /// Commits a command through the metadata leader and returns its outcome. Retries only if it was certainly not
-    /// stored. Fails with `RequestTimedOut` at `deadline`, or if it is unknown whether the command was stored.
+    /// Sends a metadata change to the metadata leader, and returns its outcome once it is committed. Retries only if
+    /// the failed attempt certainly did not store the change.
+    ///
+    /// Fails with `RequestTimedOut` if `deadline` passes or an attempt's result is unknown. The change may then still
+    /// take effect.
     pub async fn propose(
         &self,
         command: &Command,
@@ -375,7 +378,7 @@ pub fn too_many_partitions(requested: usize, have: usize, max: usize) -> ApiErro
     ApiError::new(ResponseError::InvalidPartitions, message)
 }
 
-/// Builds an `UnknownServerError`. Use it when a metadata change returns the wrong kind of result.
+/// Builds the `UnknownServerError` to return when a response from the metadata Raft group does not match the request.
 pub fn unexpected() -> ApiError {
     let message = "unexpected response from the metadata group";
     ApiError::new(ResponseError::UnknownServerError, message)

@@ -20,11 +20,11 @@ use crate::node::metadata::Command;
 /// Timeout of a metadata change. A later tick proposes a failed change again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs until the node shuts down, announcing Raft leaders to its peers and sending the `ticks` that trigger each
-/// replica's periodic work.
+/// Runs this node's periodic work until shutdown. Once per second, announces Raft leaders to the peers, and increments
+/// `ticks` to wake the replicas' own periodic work.
 ///
-/// A metadata leader is announced only after it has committed the first entry of its term. `noop_term` holds the latest
-/// term for which that has happened.
+/// This node announces itself as the metadata leader only after it has committed the first entry of its term.
+/// `noop_term` holds the latest term whose first entry is committed.
 pub async fn run_node_maintenance(
     cluster: Cluster,
     ticks: watch::Sender<u64>,

@@ -27,10 +27,10 @@ const HAND_OVER_AFTER_TICKS: u32 = 2;
 /// A node whose tick is this late was paused, so it cannot tell for how long it has had no contact.
 const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 
-/// Checks this node's contact with the metadata leader every second, until shutdown. Without contact, the node is
-/// fenced: it rejects appends and later transfers its partition leaderships.
+/// Checks every second that this node can reach the metadata leader, until shutdown. While it cannot, the node rejects
+/// appends, and eventually transfers its partition leaderships.
 ///
-/// Also transfers the metadata leadership if a peer reaches more nodes than this node.
+/// If this node is the metadata leader and a peer reaches more nodes, also transfers the metadata leadership.
 pub async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
 }
@@ -87,9 +87,11 @@ fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Waits until the recently deleted topics that match `is_wanted` can no longer commit records. A partition can
-    /// still commit until a majority of its voters has applied the deletion. Waits at most
-    /// [`defaults::FENCING_TIMEOUT`].
+    /// Waits until recently deleted topics have stopped accepting records. `is_wanted` selects the topics. A partition
+    /// can commit records until a majority of its replicas has applied the deletion.
+    ///
+    /// Returns after [`defaults::FENCING_TIMEOUT`] at the latest, because by then a node with outdated metadata has
+    /// stopped serving.
     pub async fn wait_until_closed(&self, is_wanted: impl Fn(&TopicImage) -> bool) {
         let image = self.image();
         for deleted in &image.recently_deleted {
@@ -138,8 +140,8 @@ impl Cluster {
         self.controller().is_some_and(reaches)
     }
 
-    /// Whether this node has caught up with the metadata log since it started or last lost contact with the metadata
-    /// group. If not, it is fenced: its replicas reject appends.
+    /// Whether this node's cluster metadata is up to date. It is `false` after a start or a loss of contact with the
+    /// metadata Raft group, until the node has caught up. During that time, the node's replicas reject appends.
     pub fn is_metadata_current(&self) -> bool {
         *self.context.is_metadata_current.borrow()
     }
@@ -155,11 +157,11 @@ impl Cluster {
             .is_some()
     }
 
-    /// Waits until this node has applied all committed metadata, without contacting the metadata leader directly. A
-    /// peer fetches the Raft read index instead. Returns `false` if no reachable peer reaches the leader, or if the
+    /// Waits until this node has applied all committed metadata. Gets the Raft read index through a peer, for when this
+    /// node cannot reach the metadata leader itself. Returns `false` if no peer can forward the request, or if the
     /// request or the wait fails.
     ///
-    /// A fenced node stays fenced, because the leader still cannot replicate to it.
+    /// If this node is fenced for losing contact with the metadata leader, it stays fenced.
     pub async fn confirm_metadata_through_peer(&self) -> bool {
         let last_known = self.context.leaders.get(GroupId::METADATA);
         let Some(peer) = last_known.and_then(|info| self.peer_reaching(info.leader?)) else {
@@ -179,8 +181,8 @@ impl Cluster {
             .await
     }
 
-    /// Waits until this node has applied all committed metadata, and returns whether it has. Retries for up to
-    /// `timeout`, which is raised to at least [`defaults::TICK_EVERY`].
+    /// Waits until this node has applied all committed metadata. Returns `false` if `timeout` passes or the node shuts
+    /// down first. A `timeout` shorter than the retry interval, [`defaults::TICK_EVERY`], is raised to that interval.
     pub async fn confirm_metadata_within(&self, timeout: Duration) -> bool {
         let (mut leaders, mut ticks) = (self.watch_leaders(), self.context.ticks.clone());
         let confirmed = async {

@@ -138,6 +138,7 @@ impl Cluster {
         Arc::clone(&self.context.images.borrow())
     }
 
+    /// Returns a receiver that is notified when this node's copy of the cluster metadata changes.
     pub fn watch_image(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.context.images.clone()
     }
@@ -177,7 +178,7 @@ impl Cluster {
         failed.map(|(node, _)| *node).collect()
     }
 
-    /// The brokers to report as up, in order: all that are not known to be down.
+    /// The brokers to list in responses to clients, in order: all nodes except those known to be down.
     pub fn advertised_nodes(&self) -> Vec<NodeId> {
         let nodes = self.spec().node_ids().into_iter();
         nodes.filter(|node| self.is_advertised(*node)).collect()
@@ -270,8 +271,9 @@ impl Cluster {
         self.hosted_partition(topic, partition)
     }
 
-    /// Like [`Cluster::partition`], by topic id. Returns `UnknownTopicId` if metadata has no such
-    /// topic.
+    /// Returns this node's replica of a partition. Fails with `UnknownTopicId` if the topic does not exist,
+    /// `UnknownTopicOrPartition` if the partition does not, and `NotLeaderOrFollower` if this node has no replica of
+    /// it.
     pub fn partition_by_id(
         &self,
         topic: TopicId,

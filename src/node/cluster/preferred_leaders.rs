@@ -120,9 +120,9 @@ impl PartitionReturner {
 }
 
 impl Cluster {
-    /// Makes `preferred`, the preferred leader, the leader of the partition whose Raft group is `group`. Asks the
-    /// current leader to hand over, and waits until this node sees the change. Fails if the handover is rejected or
-    /// takes longer than `timeout`.
+    /// Moves the leadership of a partition to its preferred leader, the node `preferred`. `group` is the partition's
+    /// Raft group. Waits until this node sees the new leader. Fails if the transfer is rejected or takes longer than
+    /// `timeout`.
     pub async fn elect_preferred_leader(
         &self,
         group: GroupId,

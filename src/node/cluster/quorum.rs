@@ -34,8 +34,8 @@ pub struct VoterState {
 }
 
 impl Cluster {
-    /// Gets the quorum state from the metadata leader, because only it knows the logs of the other
-    /// voters. Fails with `NotLeaderOrFollower` if no leader is known or it does not respond.
+    /// Asks the leader of the metadata Raft group for its term, its high watermark and each voter's progress. Fails
+    /// with `NotLeaderOrFollower` if no leader is known or it does not respond.
     pub async fn quorum(&self) -> Result<QuorumState, ResponseError> {
         let no_leader = ResponseError::NotLeaderOrFollower;
         let leader = self.controller().ok_or(no_leader)?;

@@ -61,8 +61,11 @@ pub struct KafkaPortGate {
     pub opened: watch::Receiver<bool>,
 }
 
-/// Reports the progress of the node's start to the parent process: links, metadata leader and
-/// applied index. Opens the Kafka port. Keeps `ready` up to date until the node shuts down.
+/// Tracks whether this node is ready for clients, and publishes that in `ready` until shutdown. While the node is not
+/// ready, `ready` holds the reason. Also reports startup progress to the supervisor.
+///
+/// Opens the Kafka `port` when the node first becomes ready, or earlier if only partition leaders are missing for too
+/// long.
 pub async fn run_readiness(
     cluster: Cluster,
     mut port: KafkaPortGate,

@@ -15,7 +15,9 @@ use crate::node::raft::{
 use crate::node::retry::Retry;
 use crate::node::storage::{GroupLog, LogKind};
 
-/// Starts and stops replicas after each metadata change, until the node shuts down.
+/// Starts and stops this node's partition replicas to match the cluster metadata, and deletes the logs of removed
+/// replicas. Runs until the node shuts down. If a replica cannot start, for example on a full disk, retries
+/// periodically.
 pub async fn reconcile_replicas(cluster: Cluster) {
     let mut image = cluster.watch_image();
     let mut ticks = cluster.context.ticks.clone();
@@ -222,8 +224,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts this node's replica of the Raft group `id` on `log`. The caller must add the result to the node's table
-    /// of Raft groups. Fails if the newest snapshot cannot be restored or openraft does not start.
+    /// Starts this node's replica of the Raft group `id`. The replica stores entries in `log` and passes committed ones
+    /// to `applier`. The caller must add the result to the node's table of Raft groups.
+    ///
+    /// Fails if the newest snapshot cannot be restored or openraft does not start.
     pub async fn start_group(
         &self,
         id: GroupId,

@@ -89,11 +89,12 @@ impl PeerCall for TopicUpdate {
     type Response = ();
 }
 
-/// Runs the remote call `method` for the node `from`, and returns the encoded response. `payload` is the encoded
-/// request.
+/// Serves an RPC from the node `from`: decodes the request in `payload`, runs `method`, and returns the encoded
+/// response.
 ///
-/// `cluster` is `None` while this node starts, and all requests fail then. Also fails if the request is malformed,
-/// cannot be forwarded, needs newer metadata, or must go to the metadata leader.
+/// Fails if this node is still starting (`cluster` is `None`), or if the request is malformed or cannot be forwarded.
+/// Also fails if this node's metadata is too old, or if the request is for the metadata leader and this node does not
+/// lead.
 pub async fn handle_request(
     cluster: Option<Cluster>,
     from: NodeId,

@@ -14,7 +14,8 @@ use crate::node::storage::SpaceLevel;
 /// If a peer does not respond within this time, it gets no partitions.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Measures the disk space on every tick and hands over partition leaderships while it is low, until shutdown.
+/// Checks the free disk space once per second, until shutdown. While space is low, transfers this node's partition
+/// leaderships to other nodes. If the disk quota cannot be read, logs a warning and keeps the last value.
 pub async fn run_space(cluster: Cluster) {
     let mut ticks = cluster.context.ticks.clone();
     let mut before = SpaceLevel::Enough;

@@ -34,9 +34,9 @@ impl GroupCoordinators {
         Self { hosted }
     }
 
-    /// Runs a coordinator for every partition of `__consumer_offsets` on this node, so that the
-    /// groups are loaded as soon as this node leads the partition. Also removes expired offsets and
-    /// those of deleted topics. Runs until the coordinators are closed.
+    /// Keeps a group coordinator running for each local replica of `__consumer_offsets`, so that consumer groups are
+    /// loaded as soon as the replica becomes the leader. Periodically removes committed offsets that have expired or
+    /// whose topic was deleted. Returns when the coordinators are closed.
     pub async fn run(&self) {
         let mut ticks = tokio::time::interval(limits::CLEANUP_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

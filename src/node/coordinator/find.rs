@@ -30,8 +30,8 @@ pub fn missing(code: ResponseError, message: impl Into<String>) -> Coordinator {
         .with_error_message(Some(StrBytes::from_string(message.into())))
 }
 
-/// Builds a FindCoordinator response that pairs each of `keys` with the entry at the same index in `coordinators`. API
-/// versions before [`BATCHED`] must have exactly one key.
+/// Builds a FindCoordinator response. `coordinators` holds the answer for each of `keys`, in the same order. Before API
+/// version 4 (KIP-699), there must be exactly one key.
 pub fn response(
     version: i16,
     keys: Vec<StrBytes>,

@@ -69,7 +69,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
         self.tasks.wait().await;
     }
 
-    /// Waits until any coordinator finishes loading its log or appending to it. Only one task may wait at a time.
+    /// Waits until a coordinator on this node has loaded its log or completed an append, so its state may have changed.
+    /// Only one task may wait at a time.
     pub async fn applied(&self) {
         self.applied.notified().await;
     }
@@ -83,8 +84,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
         self.coordinator_of(partition_of(key, topic.partitions.len() as u32))
     }
 
-    /// Returns the coordinator of a partition of the internal topic, and starts it if necessary. Fails with
-    /// `NotCoordinator` if this node has no replica of the partition.
+    /// Returns the coordinator for a `partition` of `__consumer_offsets` or `__transaction_state`, and starts it if
+    /// necessary. Fails with `NotCoordinator` if this node has no replica of the partition.
     pub fn coordinator_of(&self, partition: u32) -> CoordinatorLookup<M, Partition> {
         let replica = self.cluster.partition(self.topic.name, partition as i32);
         let replica = replica.map_err(|_| ResponseError::NotCoordinator)?;
@@ -115,7 +116,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
         leader.ok_or(ResponseError::CoordinatorNotAvailable)
     }
 
-    /// The coordinators that were started.
+    /// Returns the coordinators that have been started on this node. Each serves one partition of an internal topic,
+    /// such as `__consumer_offsets`.
     pub fn running(&self) -> Vec<LocalCoordinator<M>> {
         let shards = self.shards();
         shards
@@ -124,8 +126,10 @@ impl<M: StateMachine> HostedCoordinators<M> {
             .collect()
     }
 
-    /// Returns this node's coordinators, one for each local replica of the internal topic. First starts coordinators
-    /// for new replicas, and stops those whose replica is gone.
+    /// Returns this node's coordinators. There is one for each local partition replica of their topic,
+    /// `__consumer_offsets` or `__transaction_state`.
+    ///
+    /// First starts coordinators for new replicas, and stops those whose replica is gone.
     pub fn all(&self) -> Vec<LocalCoordinator<M>> {
         let mut hosted = self.cluster.hosted();
         hosted.retain(|replica| replica.topic() == self.topic.name);
@@ -146,10 +150,10 @@ impl<M: StateMachine> HostedCoordinators<M> {
     }
 
     /// Finds the coordinator of each of `keys`, which are consumer group ids or transactional ids. Returns one
-    /// FindCoordinator entry per key, with a broker or an error code.
+    /// FindCoordinator entry per key (KIP-699), with a broker or an error code.
     ///
-    /// Creates the coordinators' internal topic if it is missing, and waits up to [`limits::LEADER_WAIT`] for missing
-    /// partition leaders.
+    /// A coordinator is the leader of a partition of an internal topic. This call creates that topic if it is missing,
+    /// and waits up to [`limits::LEADER_WAIT`] for leaders to be elected.
     pub async fn find(&self, keys: &[StrBytes]) -> Vec<Coordinator> {
         let topic = match self.topic.get_or_create(&self.cluster).await {
             Ok(topic) => topic,

@@ -39,8 +39,8 @@ impl InternalTopic {
         }
     }
 
-    /// Returns the topic. Creates it if it does not exist. Fails if this node reaches no majority or
-    /// the creation is rejected or times out.
+    /// Returns the metadata of this internal topic, such as `__consumer_offsets`. Creates the topic first if it does
+    /// not exist. Fails if the creation is rejected, times out, or cannot reach a majority of the nodes.
     pub async fn get_or_create(&self, cluster: &Cluster) -> Created {
         if let Some(topic) = cluster.image().topic(self.name) {
             return Ok(Arc::clone(topic));

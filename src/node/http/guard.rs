@@ -16,7 +16,8 @@ pub async fn local_only(request: Request, next: Next) -> Response {
     (StatusCode::FORBIDDEN, format!("{LOCAL_ONLY}\n")).into_response()
 }
 
-/// Whether `Host` names this machine, and `Origin` is absent or names it too.
+/// Whether an HTTP request's `Host` header, and its `Origin` header if present, name this machine. This check blocks
+/// requests from foreign web pages, including DNS rebinding attacks.
 pub fn is_local(headers: &HeaderMap) -> bool {
     let host = headers
         .get(header::HOST)

@@ -28,8 +28,8 @@ const READ_BUFFER: usize = 64 << 10;
 const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nretry-after: 1\r\nconnection: close\r\n\
                       content-length: 21\r\ncontent-type: text/plain\r\n\r\ntoo many connections\n";
 
-/// Serves a router on one listener, with at most `MAX_CONNECTIONS` open connections. Does not
-/// return.
+/// Serves HTTP requests on `listener` forever. A failed accept is logged and retried. If too many connections are open,
+/// closes the idle ones, and rejects the new one if that does not help.
 pub async fn serve_router(listener: TcpListener, router: Router) {
     serve_at_most(MAX_CONNECTIONS, listener, router).await;
 }

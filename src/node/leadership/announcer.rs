@@ -75,11 +75,11 @@ impl Announcer {
         }
     }
 
-    /// Announces this node as the metadata leader if it leads and has committed the first entry of its term. Otherwise
-    /// withdraws its announcement, if any.
+    /// Announces this node as the metadata leader if it is ready to serve, and otherwise withdraws the announcement.
+    /// The announcement lists the voters that are up in `peers` as in sync.
     ///
-    /// `noop_term` is the last term whose first entry is committed. The voters that are up in `peers` are announced as
-    /// in sync.
+    /// A leader is ready once it has committed the no-op entry that starts its term. `noop_term` is the term of the
+    /// latest committed no-op.
     pub fn update_metadata_leader(&mut self, noop_term: u64, peers: &PeerTable) {
         let status = self.group.status();
         if !status.leads || noop_term != status.term {

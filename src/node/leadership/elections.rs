@@ -48,8 +48,11 @@ pub struct ElectionTriggers {
     pub leader_lost: watch::Receiver<u64>,
 }
 
-/// Starts elections in this node's Raft groups that have lost their leaders, until the node shuts down. `delay` is the
-/// setting `election.delay.ms`. It postpones elections for partitions, but not for the metadata group.
+/// Watches this node's Raft groups, and starts an election in each one that loses its leader. Runs until the node shuts
+/// down.
+///
+/// `delay` (the setting `election.delay.ms`) postpones the elections of partition leaders. It does not apply to the
+/// metadata leader.
 pub async fn run_elections(
     gossip: GossipSender,
     groups: RaftGroups,

@@ -64,7 +64,8 @@ impl GossipSender {
         self.send(peers, message);
     }
 
-    /// Sends `message` to `peers` without waiting for delivery. An empty list of leaders is not sent.
+    /// Sends `message` to `peers` without waiting for delivery; a failed delivery is not reported. Does nothing if
+    /// `message` is a leader announcement without entries.
     pub fn send(&self, peers: impl IntoIterator<Item = NodeId>, message: &GossipMessage) {
         if matches!(message, GossipMessage::Leaders(leaders) if leaders.is_empty()) {
             return;

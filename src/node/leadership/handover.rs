@@ -14,10 +14,11 @@ use crate::node::raft::{RaftGroup, RaftGroups};
 /// How many entries a follower may be behind when leadership is transferred to it.
 const MAX_LAG: u64 = 64;
 
-/// Transfers the leadership of all Raft groups that this node leads, concurrently and within
-/// [`defaults::HANDOVER_BUDGET`]. Skips Raft groups that would have no majority without this node.
+/// Transfers the leadership of this node's Raft groups to other nodes, concurrently. Skips Raft groups that would have
+/// no majority without this node. Waits until the new leaders have announced themselves, because they may need this
+/// node's vote until then.
 ///
-/// Then waits until the new leaders have announced themselves, because they may need this node's vote until then.
+/// Logs a warning and gives up after the time limit [`defaults::HANDOVER_BUDGET`].
 pub async fn hand_over(groups: &RaftGroups, links: &Links, leaders: &LeaderTable) {
     let led = groups
         .all()
@@ -65,8 +66,8 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
     }
 }
 
-/// Transfers the leadership of this node's partitions to replicas on other nodes, but not to the nodes in `unfit`. A
-/// partition without a suitable follower keeps its leader.
+/// Transfers the leadership of this node's partitions to other nodes, except those in `unfit`. A partition without a
+/// suitable follower keeps its leader. If a transfer times out, this node steps down, and the replicas elect a leader.
 pub async fn move_partitions(groups: &RaftGroups, links: &Links, unfit: &[NodeId]) {
     let led = groups.all().into_iter();
     let led = led.filter(|group| group.status().leads && !group.id().is_metadata());

@@ -24,10 +24,10 @@ pub struct InitializerReplacer {
 }
 
 impl InitializerReplacer {
-    /// Returns metadata commands that retry the first election of new partitions that still have no leader. Each
-    /// command makes another replica on a `live` node initialize the Raft group.
+    /// Finds new partitions that have not elected their first leader in time. For each, returns a metadata command that
+    /// makes another `live` node initialize the partition's Raft group.
     ///
-    /// A partition is retried after [`FIRST_TIMEOUT`]. The timeout doubles with each retry.
+    /// The timeout starts at 500 ms and doubles with each retry, up to a limit.
     pub fn replace(
         &mut self,
         image: &MetadataImage,

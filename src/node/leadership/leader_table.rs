@@ -35,8 +35,8 @@ impl LeaderInfo {
         self.is_same_process(me, peers) && self.leader.is_some_and(is_up)
     }
 
-    /// Whether the leader has not restarted since its election, judged by its last known boot id. False if there is no
-    /// leader or its boot id is unknown. `me` identifies this node.
+    /// Whether the leader still runs in the process that was elected. A restart is detected by the boot id, which
+    /// changes with each start. False if there is no leader or its boot id is unknown. `me` identifies this node.
     pub fn is_same_process(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
         let Some(leader) = self.leader else {
             return false;
@@ -90,9 +90,11 @@ impl LeaderTable {
         self.0.borrow().get(&group).map_or(0, |info| info.term)
     }
 
-    /// Returns this node's current leader announcements, for resending to peers. `boot` is the id of this node's
-    /// process. Includes announcements of stepping down, because a peer that missed one would wait for the old leader
-    /// forever.
+    /// Returns this node's current leader announcements, so that it can resend them to its peers. `boot` identifies
+    /// this node's process.
+    ///
+    /// The list includes announcements that this node has stepped down. A peer that missed one would wait for the old
+    /// leader forever.
     pub fn own(&self, boot: BootId) -> Vec<LeaderInfo> {
         let leaders = self.0.borrow();
         let own = leaders.values().filter(|info| info.boot == boot);

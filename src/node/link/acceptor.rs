@@ -28,7 +28,8 @@ use super::state::{SharedLinks, TaskSpawner};
 use super::{Channel, PeerHandler, frame, pings, tuning};
 use crate::ports;
 
-/// Accepts and serves connections from peers until the task is canceled.
+/// Accepts and serves connections from other nodes until the task is canceled. `handler` executes their requests. A
+/// failed accept is logged and retried. A new connection is closed if too many others have yet to authenticate.
 pub async fn accept(state: Arc<SharedLinks>, handler: Arc<dyn PeerHandler>, listener: TcpListener) {
     let unauthenticated = Arc::new(Semaphore::new(tuning::MAX_UNAUTHENTICATED));
     loop {

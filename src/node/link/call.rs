@@ -66,8 +66,8 @@ impl From<std::io::Error> for PeerError {
 }
 
 impl Links {
-    /// Sends a typed request on the control channel and returns the decoded response. Fails if the connection is down
-    /// or breaks, the peer returns an error or a malformed response, or `timeout` passes.
+    /// Sends the request `call` to the node `to`, and returns the decoded response. Fails if the connection is down or
+    /// breaks, the peer returns an error or a malformed response, or `timeout` passes.
     pub async fn ask<C: PeerCall>(
         &self,
         to: NodeId,

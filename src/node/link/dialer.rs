@@ -51,7 +51,8 @@ struct EstablishedStream {
     _close_on_drop: DropGuard,
 }
 
-/// Keeps the control stream to a peer open, and reconnects with backoff.
+/// Keeps the main connection to `peer` open; large transfers use a separate one. Reconnects with backoff if the
+/// connection breaks or cannot be opened. Never returns.
 pub async fn maintain_control_stream(state: Arc<SharedLinks>, peer: NodeId) {
     let link = &state.links[&peer];
     let mut backoff = Backoff::default();
@@ -103,8 +104,9 @@ async fn use_control(state: &Arc<SharedLinks>, link: &PeerLink, stream: Establis
     state.apply(peer, PeerEvent::DialedLost { reason });
 }
 
-/// Runs forever and manages the separate connection to `peer` for large transfers. Opens the connection when a request
-/// needs it, and closes it after [`tuning::BULK_IDLE`] without requests.
+/// Manages the separate connection to `peer` for large transfers, and never returns. Connects when a request needs it,
+/// and disconnects after [`tuning::BULK_IDLE`] without requests. If connecting fails, the waiting requests are
+/// notified, and the next request causes a new attempt.
 pub async fn maintain_bulk_stream(state: Arc<SharedLinks>, peer: NodeId) {
     let link = &state.links[&peer];
     loop {
@@ -282,7 +284,8 @@ impl Backoff {
     }
 
     /// Returns how long to wait before reconnecting. `lasted` is the duration of the last connection or failed attempt.
-    /// If that is at least [`tuning::NO_PAUSE_AFTER`], the backoff resets and the wait is zero.
+    /// Only quick failures cause a wait: from 100 ms ([`tuning::NO_PAUSE_AFTER`]) on, the backoff resets and returns
+    /// zero.
     pub fn after(&mut self, lasted: Duration) -> Duration {
         if lasted < tuning::NO_PAUSE_AFTER {
             return self.next();

@@ -120,8 +120,9 @@ impl LocalIdentity {
         metadata.insert_bin(METADATA_KEY, value);
     }
 
-    /// Checks the encoded HELLO of a node that has connected to this node. Fails if it is malformed,
-    /// has the wrong cluster id or secret, or is addressed to another node.
+    /// Validates the handshake message `hello` of a peer that has connected to this node, and returns the peer's
+    /// identity. Fails if the message is malformed, has the wrong cluster id or secret, or is addressed to another
+    /// node.
     pub fn check_request(&self, hello: &[u8]) -> Result<PeerHello, HelloError> {
         let (hello, wanted) = self.check(hello)?;
         if wanted != self.node {

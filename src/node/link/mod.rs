@@ -171,12 +171,11 @@ impl Links {
         self.state.peers.subscribe()
     }
 
-    /// The state of each peer, and the milliseconds since its last ping or HELLO (`None` before the
-    /// first).
+    /// Returns each peer's id, its state, and the milliseconds since its last ping or handshake. The time is `None` if
+    /// neither has arrived yet.
     ///
-    /// This copies the peer table before it locks the detector. [`SharedLinks`] updates the table
-    /// while it holds the detector's lock, so taking the two locks in the other order could cause a
-    /// deadlock.
+    /// To avoid a deadlock, this releases the peer table before it locks the failure detector. [`SharedLinks`] takes
+    /// the two locks in the opposite order.
     pub fn peers_and_silence(&self) -> Vec<(NodeId, PeerState, Option<u64>)> {
         let table = self.state.peers.borrow().clone();
         let detector = self.state.detector();

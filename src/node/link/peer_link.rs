@@ -55,14 +55,13 @@ impl PeerLink {
         self.attempts.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// The outgoing control stream; `None` while it is not connected.
+    /// The stream for ordinary requests to this peer, such as Raft votes. `None` while it is not connected.
     pub fn control(&self) -> Option<Arc<RpcStream>> {
         lock(&self.control).clone()
     }
 
-    /// Returns the RPC stream to the peer for `channel`. The stream for bulk data is opened on demand. Fails if it
-    /// cannot be opened, or if the stream for control messages is not connected, which means that the peer is
-    /// unreachable.
+    /// Returns the RPC stream to the peer. `channel` selects the stream for control messages or the one for bulk data,
+    /// which is opened on first use. Fails if the peer is not connected, or the bulk stream cannot be opened.
     pub async fn stream(&self, channel: Channel) -> Result<Arc<RpcStream>, LinkError> {
         let down = LinkError::Down(self.peer.id);
         let control = self.control().ok_or(down.clone())?;
@@ -99,9 +98,10 @@ impl PeerLink {
         self.bulk.send_modify(|bulk| bulk.failures += 1);
     }
 
-    /// Registers a stream that the peer opened with the handshake `hello`, and closes the stream that it replaces.
-    /// `close` is canceled when the new stream is replaced in turn. Fails if the same peer process has already opened a
-    /// newer stream.
+    /// Registers a new incoming stream from the peer, and closes the stream that it replaces. `hello` is the new
+    /// stream's handshake, and `close` is the token that closes it.
+    ///
+    /// Fails if the same peer process has already opened a newer stream.
     pub fn replace_accepted(
         &self,
         hello: PeerHello,

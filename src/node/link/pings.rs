@@ -44,8 +44,8 @@ pub fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {
     Ok(handle)
 }
 
-/// Whether the other side of a new connection opened it for pings. The first byte stays unread. Fails
-/// if the connection ends or times out before that byte.
+/// Whether a peer opened the new connection `stream` to exchange pings. Decides by peeking at the first byte, without
+/// consuming it. Fails if the connection ends or times out before that byte arrives.
 pub async fn is_ping_connection(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     match timeout(tuning::HELLO_DEADLINE, stream.peek(&mut first)).await?? {
@@ -89,8 +89,10 @@ async fn send_until_closed(
     }
 }
 
-/// Passes the pings of a peer to the failure detector, until the connection ends. `permit` counts toward the limit on
-/// unauthenticated connections, and is released after the peer's handshake.
+/// Reads a peer's pings from `stream` and passes them to the failure detector. Returns when the connection ends, the
+/// handshake fails, or a ping is malformed.
+///
+/// `permit` limits the number of unauthenticated connections. It is released after the handshake.
 pub async fn receive(state: Arc<SharedLinks>, stream: TcpStream, permit: OwnedSemaphorePermit) {
     let codec = LengthDelimitedCodec::builder()
         .max_frame_length(tuning::MAX_PING_BYTES)

@@ -99,8 +99,10 @@ where
 }
 
 impl SharedLinks {
-    /// Creates the state that all peer connections share, and starts the thread that handles pings. Must be called
-    /// within a tokio runtime. Fails if the thread or its runtime cannot be created.
+    /// Creates the state that all peer connections share, and starts the ping thread. `boot` identifies this run of the
+    /// node process, so that peers can detect a restart.
+    ///
+    /// Must be called within a tokio runtime. Fails if the ping thread cannot be started.
     pub fn start(spec: &NodeSpec, boot: BootId) -> io::Result<Self> {
         let tasks = TaskSpawner::new();
         let ping_tasks = tasks.on(pings::start_thread(tasks.cancel.clone())?);
@@ -178,7 +180,8 @@ impl SharedLinks {
         main_ran_at.expect("no holder of this lock panics")
     }
 
-    /// Sends pings and checks the ping timeouts, on the thread of the ping connections. Does not return.
+    /// Drives the failure detector: sends pings to the peers, and checks whether their pings are overdue. Runs forever,
+    /// on the thread that serves the ping connections.
     pub async fn run_timer(&self) {
         loop {
             let next = self.wake().next;

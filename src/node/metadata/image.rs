@@ -82,8 +82,8 @@ impl TopicImage {
             .max(added.map_or(0, |partition| partition.added_at))
     }
 
-    /// Returns the first producer id that was allocated after this topic was created or last lost records. The topic
-    /// may have lost batches of producers with lower ids, but of no others.
+    /// Returns the lowest producer id whose batches this topic cannot have lost. Lower ids were allocated before the
+    /// topic was created, or before its latest data loss.
     pub fn first_remembered_producer(&self) -> i64 {
         let losses = self
             .partitions
@@ -136,8 +136,8 @@ pub struct DeletedTopic {
 }
 
 impl MetadataImage {
-    /// Records in [`Self::recently_deleted`] the topics that exist in the older metadata `before` but no longer in this
-    /// image. Each deletion stays listed for `FENCING_TIMEOUT`.
+    /// Adds the topics that were deleted since the older image `before` to [`Self::recently_deleted`]. Each stays
+    /// listed for `FENCING_TIMEOUT`, the time for which nodes that missed the deletion may still commit records to it.
     pub fn note_deletions(&mut self, before: &Self, now: Instant) {
         let is_gone =
             |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);
@@ -165,7 +165,8 @@ impl MetadataImage {
         }
     }
 
-    /// The effective configs of a topic on `broker`: its own, the broker's dynamic ones, and the static `settings`.
+    /// Returns the configs that apply to `topic` on `broker`. The topic's own configs take precedence, then the
+    /// broker's dynamic configs, then the static `settings`.
     pub fn topic_configs<'a>(
         &'a self,
         topic: &'a TopicImage,

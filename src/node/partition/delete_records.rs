@@ -22,9 +22,11 @@ use crate::node::storage::encode_log_start;
 const HIGH_WATERMARK: i64 = -1;
 
 impl Partition {
-    /// Deletes the records before `offset`, or all committed records if `offset` is -1. Returns the new log start
-    /// offset once every reachable replica has stored the deletion. `peers` shows which nodes are reachable. Followers
-    /// apply the deletion within milliseconds after they store it.
+    /// Deletes the records before `offset`, or all committed records if `offset` is -1 (KIP-107). Returns the new log
+    /// start offset.
+    ///
+    /// Waits until each replica that is up in `peers` has stored the deletion. A follower may apply it a few
+    /// milliseconds later.
     ///
     /// Fails with `NotLeaderOrFollower` if this node is not the leader, and with `OffsetOutOfRange` if `offset` is
     /// above the high watermark.

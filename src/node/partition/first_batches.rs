@@ -19,9 +19,10 @@ const RESEND_WINDOW: Duration = Duration::from_secs(10);
 pub struct FirstBatches(HashMap<(i64, i16), (i32, Instant)>);
 
 impl FirstBatches {
-    /// Returns whether to accept a batch with a nonzero sequence number from an unknown producer. The first such batch
-    /// is rejected, so that the producer resends its batches in order. For the next [`RESEND_WINDOW`], only a batch
-    /// with the same or an earlier sequence number is accepted.
+    /// Whether an unknown producer may start in this partition with the batch `key`, whose sequence number is not 0.
+    ///
+    /// The first attempt is rejected, because an earlier batch may be missing. The producer then has [`RESEND_WINDOW`]
+    /// to resend its batches in order. In that time it may start with the rejected batch or an earlier one.
     pub fn may_begin(&mut self, key: &BatchKey, now: Instant) -> bool {
         self.0
             .retain(|_, (_, at)| now.saturating_duration_since(*at) < RESEND_WINDOW);

@@ -12,8 +12,8 @@ const RETRY_WINDOW: Duration = Duration::from_secs(10);
 pub struct LastRejection(Arc<Mutex<Option<Instant>>>);
 
 impl LastRejection {
-    /// Stores the current time as the last time that this partition rejected a producer's batch, or may have rejected
-    /// one.
+    /// Records that this partition has just rejected a producer's batch, or may have. For a short time afterward, a gap
+    /// in sequence numbers gets a retriable error, because later batches may arrive before the resent one.
     pub fn note(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }

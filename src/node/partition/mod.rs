@@ -114,7 +114,8 @@ impl Isolation {
 }
 
 impl Offsets {
-    /// The offset after the last record that a consumer may read.
+    /// The offset after the last record that a consumer may read: the last stable offset for `ReadCommitted`, and the
+    /// high watermark otherwise.
     pub fn readable_end(&self, isolation: Isolation) -> i64 {
         match isolation {
             Isolation::ReadUncommitted => self.high_watermark,
@@ -202,8 +203,8 @@ impl Partition {
         self.index
     }
 
-    /// Returns what the cluster metadata says about the last time that this partition lost possibly committed records.
-    /// All fields are zero if that never happened.
+    /// Returns this partition's most recent data loss, as recorded in the cluster metadata. A data loss means that
+    /// committed records may be gone. All fields are zero if there was none.
     pub fn loss(&self) -> RecordLoss {
         self.images.borrow().loss(self.group())
     }
@@ -322,20 +323,23 @@ impl Partition {
         })
     }
 
-    /// Returns whole record batches below the high watermark, starting with the batch that contains
-    /// offset `from`: at most `max_bytes`, but at least one batch (KIP-74). The result is empty if
-    /// `from` is the high watermark.
+    /// Reads whole record batches below the high watermark, starting with the one that contains offset `from`. Returns
+    /// at most `max_bytes`, but always includes the first batch (KIP-74). The result is empty if `from` is the high
+    /// watermark.
     ///
-    /// Errors: `OffsetOutOfRange` below the log start and above the leader's log end,
-    /// `OffsetNotAvailable` for other offsets above the high watermark, and
-    /// `NotLeaderOrFollower` above the log end of a leader that may have been replaced.
+    /// Fails with `OffsetOutOfRange` if `from` is below the log start or above the leader's log end. In the second
+    /// case, a leader that may have been replaced returns `NotLeaderOrFollower` instead. Any other offset above the
+    /// high watermark gets `OffsetNotAvailable`.
     pub async fn read(&self, from: i64, max_bytes: usize) -> Result<Bytes, ResponseError> {
         self.read_isolated(from, max_bytes, Isolation::ReadUncommitted)
             .await
     }
 
-    /// As [`Self::read`], but `ReadCommitted` stops at the last stable offset. Fails if `from` is below the log start
-    /// or above the high watermark, or if the log cannot be read.
+    /// Reads about `max_bytes` of record batches, starting at the offset `from`. Stops at the high watermark, or at the
+    /// last stable offset if `isolation` is `ReadCommitted` (KIP-98).
+    ///
+    /// Fails if `from` is below the log start or above the high watermark, or if the log cannot be read. [`Self::read`]
+    /// lists the error codes.
     pub async fn read_isolated(
         &self,
         from: i64,
@@ -380,8 +384,9 @@ impl Partition {
         ResponseError::KafkaStorageError
     }
 
-    /// The last epoch at or below `epoch` and its end offset, as in Kafka's LeaderEpochFileCache.
-    /// The latest epoch ends at the log end. Returns (-1, -1) for a future or unknown epoch.
+    /// Finds the latest leader epoch at or below `epoch`, and returns that epoch and its end offset (KIP-101, KIP-279).
+    /// The current epoch ends at the log end. Returns (-1, -1) if `epoch` is negative or in the future, or if the log
+    /// has no epochs.
     pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         self.group.log().epoch_end(epoch)
     }

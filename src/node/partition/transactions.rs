@@ -54,12 +54,11 @@ impl From<ProducerTable> for AbortedTransactions {
 }
 
 impl Partition {
-    /// Ends a producer's transaction on this partition, and fences earlier epochs of the producer.
-    /// Succeeds without an open transaction, too. A coordinator may repeat a marker at any time.
+    /// Appends a commit or abort marker, which ends a producer's transaction on this partition and fences its earlier
+    /// epochs (KIP-98). Also succeeds if no transaction is open, because a coordinator may resend a marker.
     ///
-    /// Errors: `TransactionCoordinatorFenced` if a later coordinator has written a marker,
-    /// `InvalidProducerEpoch` if the producer has a later epoch here; otherwise as for
-    /// [`Self::append`], all of which are retriable.
+    /// Fails with `TransactionCoordinatorFenced` if a newer coordinator has written a marker, or with
+    /// `InvalidProducerEpoch` if the producer has a newer epoch. All other errors are retriable; see [`Self::append`].
     pub async fn write_marker(
         &self,
         marker: Marker,
@@ -79,9 +78,11 @@ impl Partition {
         self.producers().transaction_guard(producer_id)
     }
 
-    /// Appends a transactional batch. Fails with `NotEnoughReplicas` if a commit or abort marker for this producer was
-    /// written after `guard` was created, because a late batch must not reopen the transaction (KIP-890). Other errors
-    /// are as for [`Self::append`].
+    /// Appends a transactional batch. `guard` is a snapshot of the producer's transaction state, which the caller took
+    /// earlier.
+    ///
+    /// Fails with `NotEnoughReplicas` if the transaction was committed or aborted since then, because a late batch must
+    /// not reopen it (KIP-890). Other errors are as for [`Self::append`].
     pub async fn append_in_transaction(
         &self,
         batch: Bytes,
@@ -92,12 +93,13 @@ impl Partition {
         self.submit(batch, source, Acks::All, timeout).await
     }
 
-    /// The active producers, for DescribeProducers.
+    /// Returns the state of this partition's active producers, for a DescribeProducers response (KIP-664).
     pub fn producers_state(&self) -> Vec<ProducerState> {
         self.producers().states().collect()
     }
 
-    /// A live handle for looking up this partition's aborted transactions by offset range.
+    /// Returns a handle for looking up this partition's aborted transactions by offset range. The handle also sees
+    /// transactions that abort after this call.
     pub fn aborted_transactions(&self) -> AbortedTransactions {
         AbortedTransactions(Arc::clone(&self.producers))
     }

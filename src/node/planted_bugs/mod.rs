@@ -39,8 +39,8 @@ mod disabled {
         false
     }
 
-    /// Always false, because this build has no deliberate bugs. Builds with them check here for a disk quota, which
-    /// triggers the bug `ack-when-full`.
+    /// Always false: a stub for builds without deliberate test bugs. In builds with such bugs, this function returns
+    /// whether the node has a disk quota.
     pub const fn has_quota() -> bool {
         false
     }
@@ -104,8 +104,8 @@ pub fn acks_at_append() -> bool {
     planted(Bug::AckAtAppend)
 }
 
-/// Returns whether the deliberate bug `ack-as-follower` is enabled. With it, a replica that may not append acks a batch
-/// without storing it.
+/// Whether the deliberate test bug `ack-as-follower` is enabled. It makes a follower ack a produced batch without
+/// storing it, when it should reject the batch.
 pub fn acks_as_follower() -> bool {
     planted(Bug::AckAsFollower)
 }
@@ -149,10 +149,9 @@ pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
     drops
 }
 
-/// Whether a deliberately planted bug removes the leader's limit on Raft entries in flight. True for `ack-at-append`,
-/// `ack-without-majority` and `index-ahead-of-log`.
-///
-/// The limit could hide these bugs, because the followers might already have every entry in flight.
+/// Whether the leader may have an unlimited number of uncommitted Raft entries. True only with the deliberate test bugs
+/// `ack-at-append`, `ack-without-majority` and `index-ahead-of-log`. These bugs show only if the leader gets ahead of
+/// its followers, which a limit could prevent.
 pub fn takes_without_bound() -> bool {
     acks_at_append() || leads_alone()
 }
@@ -171,14 +170,16 @@ pub async fn before_apply(data: &[u8]) {
     }
 }
 
-/// Whether the leader of `group` should still reject records because the deliberate bug `late-leader` delays newly
-/// elected leaders. A partition's first leader is exempt, so that topic creation is not delayed.
+/// Whether the leader of the Raft group `group` must still reject records in `term`. Always false unless the deliberate
+/// test bug `late-leader` is enabled, which delays newly elected leaders.
+///
+/// A partition's first leader is exempt, so that topic creation is not delayed.
 pub fn is_late(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
 
-/// Whether the leader of `group` in `term` counts as newly elected, for deliberately planted bugs that act after a
-/// failover. True for two seconds after the first call with these arguments. Always false in the group's first term.
+/// Whether the leader of the Raft group `group` was just elected in `term`. Deliberate bugs use this to act right after
+/// a failover. True for two seconds after the first call with these arguments, but never in the group's first term.
 pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     const LATE: Duration = Duration::from_secs(2);
     static ELECTED: Mutex<BTreeMap<(GroupId, u64), Instant>> = Mutex::new(BTreeMap::new());
@@ -256,8 +257,8 @@ pub fn no_offset() -> i64 {
     -1
 }
 
-/// Bug `offset-has-future-epoch`: the leader epoch that OffsetFetch returns with a committed offset. That is `epoch`,
-/// or 1000 with the bug.
+/// Returns the leader epoch that OffsetFetch reports with a committed offset. This is normally `epoch`. It is 1000 if
+/// the deliberate bug `offset-has-future-epoch` is enabled.
 pub fn committed_epoch(epoch: i32) -> i32 {
     if planted(Bug::OffsetHasFutureEpoch) {
         1000
@@ -305,12 +306,12 @@ pub fn is_coordinator_dead() -> bool {
     planted(Bug::CoordinatorStaysDead) && is_restarted()
 }
 
-/// Delays applying the entries that this node proposed, if the deliberate bug `dedupe-lost-on-failover` is enabled. A
-/// kill during the delay leaves committed batches without a response, so their producers resend them. The delay is
-/// longer than a commit takes on a busy machine, so that some batch is always waiting.
+/// Sleeps for 100 ms if the deliberate bug `dedupe-lost-on-failover` is enabled. A leader calls this before it applies
+/// committed entries that it proposed. If it is killed during the sleep, producers get no ack and resend their batches,
+/// which exposes the bug.
 ///
-/// Entries that openraft applies together are delayed once. A request waits for two delays at most, so it does not time
-/// out.
+/// The sleep is longer than a commit takes on a busy machine, so some batch is always waiting. A request waits for two
+/// sleeps at most, so it does not time out.
 pub async fn before_own_apply() {
     if planted(Bug::DedupeLostOnFailover) {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -381,14 +382,14 @@ pub fn loaded_offset(offset: i64) -> i64 {
     offset
 }
 
-/// Returns the first offset of an open transaction unchanged, for storing with a log segment. If the deliberate bug
-/// `open-transaction-forgotten` is enabled, returns `None` instead.
+/// Returns `first_offset`, or `None` if the deliberate bug `open-transaction-forgotten` is enabled. `first_offset` is
+/// where an open transaction begins. The caller stores the result with a log segment.
 pub fn stored_transaction(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::OpenTransactionForgotten))
 }
 
-/// Returns `first_offset`, the start of the oldest open transaction. Returns `None` instead with the bug
-/// `last-stable-offset-ignored`.
+/// Normally returns `first_offset`, the first offset of the oldest open transaction, unchanged. If the deliberate bug
+/// `last-stable-offset-ignored` is enabled, returns `None`, as if no transaction were open.
 pub fn first_unstable(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::LastStableOffsetIgnored))
 }
@@ -413,8 +414,8 @@ pub fn is_restarted() -> bool {
     HISTORY.load(Ordering::Relaxed) > 0
 }
 
-/// Whether this node must skip the topic creation at metadata log index `index` to simulate a bug. True for entries
-/// from before the node's restart if the test bug `topic-lost-on-restart` is enabled.
+/// Whether the deliberate bug `topic-lost-on-restart` makes this node skip a topic creation. `index` is the creation's
+/// index in the metadata log. The bug affects only topics that were created before the node restarted.
 pub fn forgets_topic(index: u64) -> bool {
     planted(Bug::TopicLostOnRestart) && index <= HISTORY.load(Ordering::Relaxed)
 }
@@ -469,8 +470,9 @@ impl OffsetPredictor {
         base
     }
 
-    /// Removes and returns the base offset that was predicted for the oldest pending Raft entry. Call this when that
-    /// entry commits or fails. Returns `None` if no prediction is stored.
+    /// Removes and returns the predicted base offset of the oldest pending Raft entry, or `None` if there is no
+    /// prediction. Call this when that entry commits or fails. Only deliberate bugs predict offsets, in order to ack
+    /// records too early.
     pub fn complete(&mut self) -> Option<i64> {
         self.bases.pop_front()
     }
@@ -481,7 +483,8 @@ impl OffsetPredictor {
         self.next = 0;
     }
 
-    /// Returns the base offsets predicted for the log entries that are proposed but not yet committed, oldest first.
+    /// Returns the predicted base offset of each uncommitted log entry, oldest first. Only deliberate test bugs need
+    /// these offsets, so the result is empty in a normal build.
     pub fn bases(&self) -> impl Iterator<Item = i64> {
         self.bases.iter().copied()
     }

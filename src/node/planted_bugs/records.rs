@@ -31,8 +31,8 @@ pub fn is_due(batch: &[u8]) -> bool {
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
 }
 
-/// Implements the planted bug `replica-diverges`: corrupts about one in [`EACH`] record values before a follower stores
-/// them. On the leader, where batches have no leader epoch yet, returns `batches` unchanged.
+/// Returns `batches` with about one in 100 record values corrupted, for the deliberate bug `replica-diverges`. Only
+/// followers are affected. The leader's batches, which have no leader epoch yet, are returned unchanged.
 pub fn diverged(batches: Bytes) -> Bytes {
     let split = records::split(batches.clone()).unwrap_or_default();
     let is_stamped = |batch: &Bytes| batch.get(EPOCH).is_some_and(|epoch| epoch != [0xff; 4]);
@@ -89,7 +89,8 @@ pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     records::records(&cut).ok().map(|_| cut)
 }
 
-/// Returns a copy of the batch without the producer id and sequence number, which are not valid in another partition.
+/// Returns a copy of the batch with its producer id, epoch and sequence number cleared. The deliberate test bug
+/// `wrong-partition` uses this so that another partition accepts the batch.
 pub fn without_producer(batch: &Bytes) -> Bytes {
     let mut free = BytesMut::from(&batch[..]);
     free[PRODUCER].fill(0xff);

@@ -54,9 +54,11 @@ pub struct GroupStateMachine {
 }
 
 impl GroupStateMachine {
-    /// Creates a Raft group's state machine, and restores it from the newest snapshot of `log`, if any. Retention later
-    /// sets `next_snapshot` to the position at which it needs a snapshot. Fails if the newest snapshot cannot be read
-    /// or decoded.
+    /// Creates a Raft group's state machine, and restores it from the newest snapshot of `log`, if any. Fails if that
+    /// snapshot cannot be read or decoded.
+    ///
+    /// `applier` executes the committed entries. Log retention uses `next_snapshot` to request a snapshot before it
+    /// deletes entries.
     pub fn open(
         log: GroupLog,
         applier: Box<dyn Applier>,
@@ -216,9 +218,10 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
     Ok(Some(Snapshot { meta, snapshot }))
 }
 
-/// Whether the replica on `node` is the only voter in the membership `stored`.
+/// Whether the replica on `node` is the only voter of its Raft group. `vote` and `stored` are the replica's saved vote
+/// and membership.
 ///
-/// The voter's member id must also be the one in `vote`. After a partition is reassigned back to `node`, the copied log
+/// The replica must also have voted for that voter. This matters when a partition moves back to `node`: the copied log
 /// still lists the node's former replica, which must not count.
 pub fn is_only_voter(node: NodeId, vote: SavedVote, stored: StoredMembers) -> bool {
     let voters = match stored {

@@ -143,8 +143,8 @@ pub fn raft_entry(entry: LogEntry) -> Option<Entry> {
     })
 }
 
-/// Encodes a membership: the number of configs, for each config the number of ids and the ids, and
-/// then the ids of the learners. All values are big-endian u64.
+/// Encodes a Raft membership as big-endian `u64` values. The first is the number of voter sets, which is two during a
+/// membership change. Each set follows as its size and its ids. The learner ids come last.
 pub fn encode_voters(voters: &Voters) -> Bytes {
     let mut words = vec![voters.get_joint_config().len() as u64];
     for config in voters.get_joint_config() {
@@ -155,7 +155,8 @@ pub fn encode_voters(voters: &Voters) -> Bytes {
     words.into_iter().flat_map(u64::to_be_bytes).collect()
 }
 
-/// Decodes a membership. `None` unless `bytes` is exactly what [`encode_voters`] writes.
+/// Decodes the voters and learners of a Raft group. Returns `None` if `bytes` is not in the exact format that
+/// [`encode_voters`] writes.
 pub fn decode_voters(bytes: &[u8]) -> Option<Voters> {
     let mut words = bytes
         .chunks(8)

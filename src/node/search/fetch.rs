@@ -19,9 +19,10 @@ const MAX_RECORDS: usize = 10_000;
 /// caller sends another request for the rest.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Reads the records at `wanted.offsets` as search documents, in that order. Skips deleted records, records of
-/// `aborted` transactions, and offsets at or after `below`. Stops once the documents exceed `MAX_BYTES`. Fails on more
-/// than `MAX_RECORDS` offsets, a highlight pattern that does not compile, or an unreadable log.
+/// Reads the records at `wanted.offsets` as search documents, in that order. Skips deleted records, records of aborted
+/// transactions, and offsets at or after `below`. Stops after about 1 MiB; the caller must then request the rest.
+///
+/// Fails on more than 10,000 offsets, a highlight pattern that does not compile, or an unreadable log.
 pub fn fetch(
     log: &GroupLog,
     aborted: &AbortedTransactions,

@@ -36,8 +36,8 @@ struct IndexingPass {
     topics: Option<HashSet<TopicId>>,
 }
 
-/// Starts the indexing thread and sends it the partitions that this node leads, until the node
-/// shuts down.
+/// Keeps the search index up to date for the partitions that this node leads, until the node shuts down. The indexing
+/// runs on its own thread. If that thread cannot start, logs an error; records are then indexed only during searches.
 pub async fn run(search: Search) {
     let (passes, thread) = sync_channel(1);
     let home = search.cluster.spec().data_dir.join(super::HOME);

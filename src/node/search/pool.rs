@@ -42,7 +42,8 @@ impl SearchPool {
         }
     }
 
-    /// Waits for a permit to keep one more search in memory. Fails with `TimedOut` at `until`.
+    /// Waits until another search may start, and returns a permit to hold until that search ends. This limits the
+    /// memory that concurrent searches use. Fails with `TimedOut` if no permit is free by `until`.
     pub async fn admit(&self, until: Instant) -> Result<OwnedSemaphorePermit, SearchError> {
         acquire(&self.searches, until).await
     }

@@ -10,7 +10,8 @@ pub fn encode_clock(now_ms: i64) -> Bytes {
     Bytes::from([&TAG[..], &now_ms.to_be_bytes()].concat())
 }
 
-/// The time in a clock entry's payload, in ms since the Unix epoch. `None` for any other payload.
+/// Decodes a log entry payload written by [`encode_clock`], and returns its time in ms since the Unix epoch. Returns
+/// `None` for any other payload.
 pub fn decode_clock(data: &[u8]) -> Option<i64> {
     let time = data.strip_prefix(&TAG)?;
     time.try_into().ok().map(i64::from_be_bytes)

@@ -35,8 +35,8 @@ pub struct SegmentRange {
     pub members: BTreeMap<u64, Bytes>,
 }
 
-/// Returns log entries of the index `range` from the in-memory cache of the log `visible`. Stops at the first entry
-/// that is not cached. Returns at most `max_bytes` of payload, unless the first entry alone is larger.
+/// Reads the log entries in the index `range` from memory, and stops at the first one that is not cached. `visible` is
+/// the log's in-memory state. Returns at most `max_bytes` of payload, unless the first entry alone is larger.
 pub fn from_tail(visible: &VisibleLog, range: Range<u64>, max_bytes: usize) -> ConsecutiveEntries {
     let mut chunk = (Vec::new(), Vec::new());
     let mut bytes = 0;
@@ -77,7 +77,8 @@ pub fn on_disk(visible: &VisibleLog, range: &Range<u64>) -> Option<SegmentRange>
 }
 
 impl ConsecutiveEntries {
-    /// Converts to log entries. Fails if the bytes do not match the index rows.
+    /// Converts the stored bytes to individual Raft log entries. Fails if the payload of a membership entry is missing
+    /// or has a wrong checksum.
     pub fn entries(self) -> io::Result<Vec<LogEntry>> {
         let payloads = match self.bytes {
             EntryBytes::Each(payloads) => payloads,

@@ -42,22 +42,24 @@ impl EpochTable {
             .retain(|start| last.is_some_and(|last| start.index <= last));
     }
 
-    /// Removes the terms before the term of the entry at index `upto`.
+    /// Removes old Raft terms from the table after the log was purged up to index `upto`. Keeps the term of that entry
+    /// and all later terms.
     pub fn purge(&mut self, upto: u64) {
         let covering = self.0.partition_point(|start| start.index <= upto);
         self.0.drain(..covering.saturating_sub(1));
     }
 
-    /// Clears the leader epoch history after a log reset. The only remaining epoch is the term of `at`, starting at
-    /// `next_offset`.
+    /// Replaces the leader epoch history with a single epoch that starts at `next_offset`. The epoch is the Raft term
+    /// of `at`, the position to which the log was reset.
     pub fn reset(&mut self, at: LogPosition, next_offset: i64) {
         self.0.clear();
         self.append(at, next_offset);
     }
 
-    /// Returns the latest leader epoch at or below `epoch`, and the offset at which it ends. The current epoch ends at
-    /// `log_end`, and no epoch ends before `log_start`. Returns (-1, -1) if `epoch` is negative or in the future, or
-    /// the table is empty.
+    /// Finds where a leader epoch ends, as OffsetForLeaderEpoch does (KIP-101, KIP-279). Returns the latest epoch at or
+    /// below `epoch`, and its end offset. The current epoch ends at `log_end`, and no epoch ends before `log_start`.
+    ///
+    /// Returns (-1, -1) if `epoch` is negative or newer than the current one, or if the table is empty.
     pub fn end_of(&self, epoch: i32, log_start: i64, log_end: i64) -> (i32, i64) {
         const UNKNOWN: (i32, i64) = (-1, -1);
         let (Some(latest), Ok(wanted)) = (self.0.last(), u64::try_from(epoch)) else {

@@ -22,10 +22,10 @@ const MAX_CHANGES: usize = 3;
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-/// Damages the files of a storage that was not closed, then opens it. Every five bytes of `changes` describe one
-/// change: the file, the kind of damage, the position (two bytes) and a value.
+/// Fuzzes crash recovery: damages the files of a sample storage directory, then opens it. Every five bytes of `changes`
+/// describe one change: the file, the kind of damage, the position (two bytes) and a value.
 ///
-/// Each log must then be complete, or be marked as damaged and hold a prefix of its entries. Panics otherwise.
+/// Panics if a recovered log is wrong. A log may lose entries only at its end, and must then be marked as damaged.
 pub fn damage_and_recover(changes: &[u8]) {
     static FILES: LazyLock<Files> = LazyLock::new(|| in_new_directory(killed_storage));
     let mut files: Vec<_> = FILES.clone().into_iter().collect();

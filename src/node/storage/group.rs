@@ -144,7 +144,7 @@ impl GroupLog {
         self.storage.space()
     }
 
-    /// Waits until the write queue has capacity for an append.
+    /// Waits until the storage's write queue has room for an append. Also returns if the storage has stopped.
     pub async fn wait_for_capacity(&self) {
         self.shared().queue.wait_for_capacity().await;
     }
@@ -186,9 +186,10 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Marks the log as possibly incomplete until it grows to `end`. Marks it as complete instead if `end` is `None` or
-    /// already reached. The mark is durable when `done` is called. Fails if the log was removed or the storage has
-    /// stopped.
+    /// Records that this replica may have lost entries up to `end`, for example through disk damage. The log counts as
+    /// incomplete until it reaches `end` again. If `end` is `None` or already reached, marks the log as complete.
+    ///
+    /// Calls `done` once the change is durable. Fails if the log was removed or the storage has stopped.
     pub fn lost_up_to(&self, end: Option<LogPosition>, done: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         let change = match end {
@@ -313,8 +314,8 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Whether `index` is the last entry of a sealed segment. The state machine stores a snapshot
-    /// after each such entry, because retention purges only up to a snapshot.
+    /// Whether the log entry `index` is the last one of a segment that takes no more appends. The caller then stores a
+    /// snapshot, because retention can only delete entries that a snapshot covers.
     pub fn ends_sealed_segment(&self, index: u64) -> bool {
         let segment_bytes = self.shared().segment_bytes;
         self.inner

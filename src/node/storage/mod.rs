@@ -230,9 +230,10 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Opens or creates the storage in `dir`, replays the write-ahead log and verifies all logs. If `dir` has
-    /// a file `power-cut`, a power loss is simulated first. Fails on an I/O error. Damaged logs are not an
-    /// error: they are returned with the storage.
+    /// Opens or creates the storage in `dir`, replays the write-ahead log and verifies all logs. Returns the storage
+    /// and the logs that were found damaged. Fails on an I/O error.
+    ///
+    /// If fault injection has left a file named `power-cut` in `dir`, a power loss is simulated first.
     pub fn open(
         dir: &Path,
         options: StorageOptions,
@@ -259,8 +260,9 @@ impl Storage {
         &self.threads.shared
     }
 
-    /// Returns the log of a Raft group, and creates it if it does not exist. Fails if an existing log has entries of a
-    /// kind other than `kind`. Creating a log fails if the storage has stopped.
+    /// Returns the log of a Raft group, and creates it if needed. `kind` says whether the log holds Kafka records or
+    /// opaque bytes. Fails if an existing log holds the other kind, or if the log must be created but the storage has
+    /// stopped.
     pub fn group(&self, id: GroupId, kind: LogKind) -> Result<GroupLog, StorageError> {
         GroupLog::open(self, id, kind)
             .map_err(|source| storage_error(format!("cannot open the log of {id}"), source))

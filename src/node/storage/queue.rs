@@ -78,7 +78,8 @@ impl WriteOp {
 }
 
 impl WriteQueue {
-    /// Whether an append need not wait, because there is capacity or the storage has stopped.
+    /// Whether the queue has room for another append. Also true once the storage has stopped, so that appends do not
+    /// wait forever.
     pub fn has_capacity(&self) -> bool {
         let inner = self.inner();
         inner.stop.is_some() || inner.bytes <= SOFT_LIMIT
@@ -96,8 +97,7 @@ impl WriteQueue {
         }
     }
 
-    /// Fails if the storage has stopped, or if the queue is full because an append did not wait for
-    /// capacity.
+    /// Checks that the queue can accept another write. Fails if the queue is full or the storage has stopped.
     pub fn check_capacity(&self) -> io::Result<()> {
         let inner = self.inner();
         inner.check()?;
@@ -157,7 +157,7 @@ impl WriteQueue {
         }
     }
 
-    /// Accepts no more operations. Queued ones are still written.
+    /// Closes the queue, so that it rejects new writes. Writes that are already queued still complete.
     pub fn close(&self) {
         self.stop(Stop::Closing);
     }

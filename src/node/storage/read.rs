@@ -69,7 +69,7 @@ impl GroupLog {
         }
     }
 
-    /// A reader for threads that may block.
+    /// Returns a reader of this log that does blocking file I/O. Do not use it on an async thread.
     pub fn reader(&self) -> Reader<'_> {
         Reader {
             log: &self.inner,
@@ -84,9 +84,10 @@ impl GroupLog {
         self.reader().batches(from, below, max_bytes)
     }
 
-    /// The base offset of the first batch in a range of offsets whose largest timestamp is at least
-    /// `timestamp`. The batch may begin before the range. Blocks while it reads files. `None` if there is no
-    /// such batch. Fails if a segment is damaged or cannot be read.
+    /// Searches `offsets` for the first batch with a timestamp of at least `timestamp`. Returns its base offset, which
+    /// may lie before the range, or `None` if there is no such batch.
+    ///
+    /// Does blocking I/O. Fails if a segment is damaged or cannot be read.
     pub fn batch_with_timestamp(
         &self,
         timestamp: i64,
@@ -108,9 +109,10 @@ impl GroupLog {
         })
     }
 
-    /// The base offset of the batch with the largest timestamp in a range of offsets. The batch may begin
-    /// before the range. Blocks while it reads files. `None` if there is no such batch. Fails if a segment is
-    /// damaged or cannot be read.
+    /// Finds the batch with the largest timestamp among those that overlap `offsets`, and returns its base offset.
+    /// Returns `None` if there is no such batch.
+    ///
+    /// Blocks on file reads. Fails if a segment is damaged or unreadable.
     pub fn batch_with_max_timestamp(&self, offsets: Range<i64>) -> io::Result<Option<i64>> {
         let reader = self.reader();
         reader.retry_if_truncated(|| {
@@ -147,8 +149,9 @@ impl GroupLog {
         visible.view.all_segments().map(|one| one.bytes).sum()
     }
 
-    /// Finds the latest leader epoch at or below `epoch`, and returns (that epoch, its end offset), like Kafka's
-    /// `LeaderEpochFileCache`. Returns (-1, -1) for a negative or future epoch.
+    /// Finds where a leader epoch ends in this log, which lets clients detect truncation (KIP-320). Returns the latest
+    /// epoch at or below `epoch`, and its end offset, like Kafka's `LeaderEpochFileCache`. Returns (-1, -1) for a
+    /// negative or future epoch.
     pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         let visible = self.inner.lock();
         let (view, log_start) = (&visible.view, visible.log_start());
@@ -172,8 +175,11 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads the entries of an index range: at most `max_bytes` of payload, but at least one entry. Fails if a segment
-    /// is damaged or unreadable, or with `WouldBlock` if a memory-only reader needs the disk.
+    /// Reads the Raft log entries with an index in `range`, up to `max_bytes` of payload. The first entry may exceed
+    /// that limit.
+    ///
+    /// Fails if a segment is damaged or unreadable. Fails with `WouldBlock` if the entries must be read from disk but
+    /// this reader is restricted to memory.
     pub fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         self.retry_if_truncated(|| {
             let Some(first) = self.log.lock().view.first_index() else {

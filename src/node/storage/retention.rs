@@ -50,8 +50,9 @@ fn uncompacted(view: &LogView) -> impl Iterator<Item = &Segment> {
 }
 
 impl GroupLog {
-    /// Assigns the time `now_ms` to each segment without timestamps that is new or has grown since the last call.
-    /// Retention measures the segment's age from that time. Kafka uses the file's modification time instead.
+    /// Gives segments without record timestamps an age, so that retention can expire them. Such a segment is dated
+    /// `now_ms` if it is new or has grown since the last call. Kafka uses the file's modification time for this
+    /// purpose.
     pub fn date_segments(&self, now_ms: i64) {
         let visible = &mut *self.inner.lock();
         let segments = visible.view.compacted.iter().chain(kept(&visible.view));
@@ -85,11 +86,11 @@ impl GroupLog {
         (end > visible.log_start()).then_some(end)
     }
 
-    /// The position up to which the log may be purged; `None` if nothing may be purged.
+    /// Returns the position up to which retention may delete the log, or `None` if nothing may be deleted. The position
+    /// is always the end of a segment for which a snapshot exists.
     ///
-    /// A segment may be purged if it exceeds one of the `limits`, or if clients and followers no longer need it. It
-    /// must also be sealed, and end at or before the Raft commit index `committed`. The position is always the end of a
-    /// segment that has a snapshot.
+    /// A segment may be deleted if it exceeds one of the `limits`, or if clients and followers no longer need it. It
+    /// must also be closed to appends, and end at or before the Raft commit index `committed`.
     pub fn retention_point(&self, limits: RetentionLimits, committed: u64) -> Option<LogPosition> {
         let visible = self.inner.lock();
         let view = &visible.view;
@@ -119,8 +120,9 @@ impl GroupLog {
         newest_first.find(|seal| self.inner.snapshots.has(*seal))
     }
 
-    /// Removes the oldest compacted segments if they exceed the retention `limits` or DeleteRecords has deleted all
-    /// their records. Fails if the log was removed or the storage has stopped.
+    /// Applies retention to the compacted segments of this log, oldest first. A segment is removed if it exceeds
+    /// `limits`, or if a DeleteRecords request has deleted all its records. Fails if the log was removed or the storage
+    /// has stopped.
     pub fn expire_compacted(&self, limits: RetentionLimits) -> io::Result<()> {
         let visible = self.lock()?;
         let (view, deleted_before) = (&visible.view, visible.deleted_before);
@@ -144,8 +146,9 @@ impl GroupLog {
         }
     }
 
-    /// Lets retention purge the Raft entries before `offset`, as far as they are already compacted. They are kept until
-    /// this call, so that a lagging follower can catch up without copying all compacted segments.
+    /// Allows retention to delete the original Raft entries before `offset` that have already been compacted. Until
+    /// this call, the originals are kept so that a lagging follower can catch up without copying all compacted
+    /// segments.
     pub fn release_compacted(&self, offset: i64) {
         let mut visible = self.inner.lock();
         visible.released_before = visible.view.compacted_end().min(offset);

@@ -33,11 +33,10 @@ pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
     disk.remove(&copy_name(path))
 }
 
-/// Reads a file that has a backup copy, and returns the first copy that `decode` accepts. Restores the other copy from
-/// it.
+/// Reads and decodes the file `path`, or its backup copy if the file is missing or damaged. Repairs the other copy from
+/// the valid one.
 ///
-/// Returns `None` if neither copy exists, and `Some(Err(_))` with the first damage if no copy is valid. An I/O error
-/// means that the disk failed.
+/// Returns `None` if neither copy exists, and `Some(Err(_))` if `decode` rejects all that exist. Fails on an I/O error.
 pub fn load<T>(
     disk: &Arc<Disk>,
     path: &str,

@@ -64,7 +64,8 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Creates a writer without logs. `oldest` is the number of the oldest WAL file still in use.
+    /// Creates the writer of a node's segment files; the logs of the Raft groups are added later. `oldest` is the
+    /// number of the oldest write-ahead log file still in use.
     pub fn new(
         disk: Arc<Disk>,
         file_cache: Arc<SegmentFileCache>,
@@ -115,8 +116,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Saves the number of the last synced write batch in a file ([`synced`]), so that crash recovery knows how much
-    /// was durable. Does nothing if `batch` was not synced. Fails if the file cannot be written.
+    /// Records in the file `wal/synced` that the write-ahead log is durable up to `batch`. Crash recovery reads this
+    /// file (see [`synced`]). Does nothing if `batch` was written without a sync. Fails if the file cannot be written.
     pub fn note_synced(&mut self, batch: BatchId) -> io::Result<()> {
         if batch.unsynced {
             return Ok(());

@@ -127,8 +127,8 @@ impl SnapshotFiles {
         self.read_known(newest)
     }
 
-    /// Reads the position and state of the first snapshot at or after `at`. `None` if there is none. Fails if it is
-    /// damaged or cannot be read.
+    /// Reads the first Raft snapshot at or after the log position `at`, and returns its position and contents. Returns
+    /// `None` if there is no such snapshot. Fails if its file is damaged or cannot be read.
     pub fn from(&self, at: LogPosition) -> io::Result<Option<(LogPosition, Bytes)>> {
         let first = self.known().range(at.index..).next().map(position_of);
         self.read_known(first)
@@ -139,7 +139,8 @@ impl SnapshotFiles {
         self.known().get(&at.index) == Some(&at.term)
     }
 
-    /// Whether the newest snapshot is at or after `purged`, so that it includes all purged entries.
+    /// Whether the newest Raft snapshot includes all entries that were removed from the start of the log. `purged` is
+    /// the position of the last removed entry. False if there is no snapshot.
     pub fn covers_purged(&self, purged: LogPosition) -> bool {
         self.known()
             .last_key_value()

@@ -23,7 +23,9 @@ pub struct TailEntry {
 pub struct Tail(VecDeque<TailEntry>);
 
 impl Tail {
-    /// Appends an entry. `group_seq` is the sequence number by which [`Self::evict`] removes it later.
+    /// Appends an entry to the in-memory end of the log. `row` describes the entry's position, and `group_seq` is the
+    /// sequence number of its write-ahead log record. The entry stays in memory until [`Self::evict`] reaches that
+    /// number.
     pub fn push(&mut self, row: IndexRow, payload: Bytes, group_seq: u64) {
         self.0.push_back(TailEntry {
             row,

@@ -38,8 +38,10 @@ pub struct SyncedBatch {
     ops: Vec<WriteOp>,
 }
 
-/// Runs the writer thread: writes queued operations to the write-ahead log, acknowledges them and passes them to the
-/// flusher. Returns when the queue ends or a write fails.
+/// Runs the thread that writes queued operations to the write-ahead log and acknowledges them. It then sends them to
+/// `flusher`, the thread that writes the segment files.
+///
+/// Returns when the queue is closed. An I/O error stops the storage and fails the pending operations.
 pub fn write(shared: &StorageContext, mut wal: Wal, flusher: &Sender<SyncedBatch>) {
     if let Err(error) = wal.warm_up() {
         shared.queue.fail(&error);
@@ -108,8 +110,8 @@ pub struct Flusher {
 }
 
 impl Flusher {
-    /// Creates a flusher that continues at `wal_position`, where recovery ended. A checkpoint is due after
-    /// `checkpoint_bytes` of writes.
+    /// Creates the state of the flusher thread, which writes log entries to segment files after they are in the WAL. It
+    /// starts at `wal_position`, where recovery ended. A checkpoint is due after `checkpoint_bytes` of writes.
     pub fn new(
         shared: Arc<StorageContext>,
         segment_writer: SegmentWriter,

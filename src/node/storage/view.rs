@@ -45,7 +45,7 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// Number of entries.
+    /// Returns the number of Raft log entries in this segment.
     pub fn rows(&self) -> u64 {
         self.last.index + 1 - self.first
     }
@@ -86,8 +86,9 @@ pub struct LogView {
 }
 
 impl LogView {
-    /// The (data file, index file) paths of each copy of a segment. Only the metadata log ([`LogKind::Opaque`]) has
-    /// two copies: it is small, and a node needs it to find any of its records.
+    /// Returns the paths of a segment's files in `directory`, as (data file, index file) pairs. A partition's log has
+    /// one pair. The metadata log has a second pair as a backup, because it is small and the node cannot find its
+    /// records without it.
     pub fn files(&self, directory: &str, segment: &Segment) -> Vec<(String, String)> {
         let data = format!("{directory}/{}", segment.data_file());
         let rows = format!("{directory}/{}", segment.row_file());
@@ -298,8 +299,8 @@ impl LogView {
         removed
     }
 
-    /// Purges the log through the end of the closed segment `last`, and returns the removed segments. Unlike an
-    /// ordinary purge, this can also remove the log's newest segment.
+    /// Removes the closed segment `last` and all earlier segments from the log, and returns them. If `last` is the
+    /// newest segment, the next append opens a new one.
     pub fn purge_whole_segments(&mut self, last: &Segment) -> Vec<Segment> {
         let mut removed = self.purge(last.last, last.end_offset);
         removed.extend(

@@ -95,8 +95,8 @@ impl WalFileAllocator {
         }
     }
 
-    /// Keeps a file for recycling, or deletes it. Called after a checkpoint, for each file that replay no
-    /// longer needs. Fails if the file cannot be opened or deleted.
+    /// Deletes the WAL file `number`, or keeps it as a spare for reuse. Call this once a checkpoint has made the file
+    /// unnecessary for recovery. Fails if the file cannot be opened or deleted.
     pub fn retire(&self, number: u64) -> io::Result<()> {
         let path = path(number);
         if !self.disk.exists(&path) {
@@ -215,8 +215,8 @@ impl Wal {
         }
     }
 
-    /// Opens or creates the current file, so that the first batch does not have to wait for it. Fails if the
-    /// file cannot be opened or written.
+    /// Opens or creates the write-ahead log's current file in advance, so that the first write is not delayed. Fails if
+    /// the file cannot be opened or written.
     pub fn warm_up(&mut self) -> io::Result<()> {
         let path = path(self.end.file);
         if self.end.position == START || !self.allocator.disk.exists(&path) {

@@ -53,8 +53,9 @@ impl TransactionCoordinators {
         Self { hosted }
     }
 
-    /// Runs a coordinator for every partition of `__transaction_state` on this node, and writes the
-    /// markers of all transactions that are ending. Runs until the coordinators are closed.
+    /// Runs this node's transaction coordinators, one per partition of `__transaction_state`, until they are closed.
+    /// When a transaction ends, writes its commit or abort markers to its partitions (KIP-98). Failed marker writes are
+    /// retried.
     pub async fn run(&self) {
         let mut ticks = tokio::time::interval(limits::LOOK_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -79,9 +80,9 @@ impl TransactionCoordinators {
         self.hosted.run_until_closed(both).await;
     }
 
-    /// Asks the coordinator to verify that the partitions are in the producer's transaction, or to add them,
-    /// depending on `check`. Fails with the first partition error, or with `CoordinatorNotAvailable` if the
-    /// coordinator is unreachable.
+    /// Asks the transaction coordinator to verify that `partitions` are in the producer's transaction, or to add them
+    /// (KIP-890). `check` selects which. Fails with the first error that the coordinator returns, or with
+    /// `CoordinatorNotAvailable` if it is unreachable.
     pub async fn check_partitions(
         &self,
         id: &TransactionalId,

@@ -60,7 +60,8 @@ impl OpenTransaction {
     }
 }
 
-/// Whether the request comes from a peer's check for orphaned transactions, and not from a client.
+/// Whether another node sent this ListTransactions request to find orphaned transactions. These are open transactions
+/// that would never end, because their records were lost. A tagged field distinguishes such a request from a client's.
 pub fn is_query(request: &ListTransactionsRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&PARTITION)
 }

@@ -210,8 +210,8 @@ pub fn transaction_key(id: &str) -> Bytes {
     writer.finish()
 }
 
-/// Reads the transactional id in a key; `None` for a newer type of record. Fails if the key is
-/// truncated or malformed.
+/// Reads the transactional id from the key of a `__transaction_state` record. Returns `None` if the key has an unknown
+/// record type. Fails if the key is truncated or malformed.
 pub fn decode_key(bytes: &[u8]) -> Result<Option<String>, RecordError> {
     let mut reader = Reader(bytes);
     if reader.i16()? != KEY {

@@ -57,13 +57,15 @@ pub struct TransactionTable {
 }
 
 impl TransactionTable {
-    /// The transaction of a transactional id. `None` if the id is unknown or its first record is not stored yet.
+    /// Returns the state of the transactional id `id`. Returns `None` if the id is unknown, or is so new that the
+    /// coordinator has not stored it in its log yet.
     pub fn get(&self, id: &str) -> Option<&Transaction> {
         let transaction = self.by_id.get(id);
         transaction.filter(|transaction| transaction.stored.epoch != NO_EPOCH)
     }
 
-    /// All transactional ids that are in the log, each with its stored state.
+    /// Returns each transactional id with its state as stored in `__transaction_state`. Skips ids whose first record is
+    /// not stored yet.
     pub fn all(&self) -> impl Iterator<Item = (&str, &TransactionValue)> {
         let all = self
             .by_id
@@ -77,8 +79,10 @@ impl TransactionTable {
         self.epoch
     }
 
-    /// Handles InitProducerId: assigns a producer id and epoch to the transactional id `id`, which is created if it is
-    /// new. An open transaction is aborted first. Log writes and responses are queued in `effects`.
+    /// Assigns a producer id and epoch to the transactional id `id` (InitProducerId, KIP-98). If `id` has an open
+    /// transaction, aborts it first. Queues the log writes and the response to `request` in `effects`.
+    ///
+    /// A new `id` is added to the table, or gets `CoordinatorNotAvailable` if the table is full.
     pub fn init(
         &mut self,
         id: &str,
@@ -99,9 +103,9 @@ impl TransactionTable {
         });
     }
 
-    /// Starts to commit or abort the transaction of the transactional id `id`, as `ending` specifies (EndTxn). If the
-    /// transaction's state changes, queues a write to the transaction log in `effects`. Otherwise queues the response
-    /// to `request` there.
+    /// Starts to commit or abort the transaction of the transactional id `id`, as `ending` specifies (EndTxn, KIP-98).
+    /// Queues the write to the transaction log in `effects`. If there is nothing to write, queues the response to
+    /// `request` instead.
     pub fn end(&mut self, id: &str, ending: &Ending, request: RequestId, effects: &mut Effects) {
         let now_ms = effects.now.wall_ms;
         self.change(id, request, effects, |transaction| {
@@ -109,11 +113,10 @@ impl TransactionTable {
         });
     }
 
-    /// Calls `step` to compute the next state of the transactional id `id`, and queues that state in `effects` to be
-    /// written to the log.
+    /// Starts a state change of the transactional id `id`. `step` computes the new state from the current one. The log
+    /// write is queued in `effects`, and `request` gets its response after that write.
     ///
-    /// The response to `request` waits for the write. It is queued at once if the id is unknown, `step` fails, or
-    /// nothing changes.
+    /// If the id is unknown, `step` fails, or nothing changes, the response is queued at once.
     pub fn change(
         &mut self,
         id: &str,
@@ -194,10 +197,10 @@ impl TransactionTable {
         pending.collect()
     }
 
-    /// Marks the transaction `ended` as complete, once its commit or abort markers are written. Queues the resulting
-    /// log write, or the response to `request`, in `effects`.
+    /// Marks the transaction `ended` as complete. Call this after its commit or abort markers are written. Queues the
+    /// log write in `effects`, or the response to `request` if there is nothing to write.
     ///
-    /// A repeated or late call does not affect the next transaction of the same transactional id.
+    /// Repeated or late calls are safe: they never complete a newer transaction.
     pub fn complete(&mut self, ended: &PendingMarkers, request: RequestId, effects: &mut Effects) {
         if let Some(outdated) = self.by_id.get(&ended.id)
             && ended.marker.outcome == Some(outdated.offset)

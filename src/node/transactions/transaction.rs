@@ -82,7 +82,8 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// The state of a new transactional id: empty, without an epoch, and not stored yet.
+    /// Creates the state for the first InitProducerId request of a transactional id. The state has no producer epoch
+    /// yet, and exists only in memory.
     pub fn new(init: &Initialization) -> Self {
         let value = TransactionValue {
             producer_id: init.new_id,
@@ -126,9 +127,10 @@ impl Transaction {
         }
     }
 
-    /// Returns the state change to store for an InitProducerId request, normally a new producer epoch. If the previous
-    /// producer left a transaction open, the change aborts that first. Fails if the producer is fenced, or while
-    /// another state change, commit or abort is in progress.
+    /// Returns the state change to store for an InitProducerId request (KIP-98). The change normally bumps the producer
+    /// epoch. If a transaction is still open, the change begins to abort it.
+    ///
+    /// Fails if the requesting producer is fenced, or while another state change, commit or abort is in progress.
     pub fn init(&self, init: &Initialization, now_ms: i64) -> Result<Step, ResponseError> {
         if self.is_changing {
             return Err(ResponseError::ConcurrentTransactions);
@@ -202,8 +204,10 @@ impl Transaction {
         })
     }
 
-    /// Returns the change that aborts the open transaction and bumps the epoch, as EndTxn does (KIP-890). A
-    /// producer whose transaction timed out can therefore still send its own abort and continue with the new epoch.
+    /// Returns the state change with which the coordinator aborts the open transaction, such as after a timeout.
+    ///
+    /// The change bumps the producer epoch, just as the producer's own EndTxn request would (KIP-890). The producer can
+    /// therefore still send its abort and continue with the new epoch.
     pub fn abort(&self, now_ms: i64) -> Change {
         let ending = Ending {
             producer: self.producer(),
@@ -262,8 +266,9 @@ impl Transaction {
         }))
     }
 
-    /// Checks that `partition` is in the producer's open transaction, and fails with `TransactionAbortable` if not.
-    /// Also fails if the producer id or epoch is wrong, or while the transaction is changing or ending.
+    /// Checks that `partition` is part of the producer's open transaction (KIP-890), and fails with
+    /// `TransactionAbortable` if not. Also fails if the producer id or epoch is wrong, or while a state change, commit
+    /// or abort is in progress.
     pub fn verify(
         &self,
         producer: Producer,
@@ -319,11 +324,11 @@ impl Transaction {
             && self.stored.partitions.iter().any(has_later_loss)
     }
 
-    /// Returns the state change that begins to commit or abort the transaction, as `ending` requests. Returns
-    /// `Step::Done` for a retry of a completed request.
+    /// Returns the state change to store for an EndTxn request, which begins the commit or abort. For a retry of a
+    /// completed request, returns `Step::Done`: there is nothing to store.
     ///
-    /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. A KIP-890
-    /// producer may abort without an open transaction.
+    /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. With the
+    /// KIP-890 protocol, an abort needs no open transaction.
     pub fn end(&self, ending: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
         self.check_settled()?;
         let is_repeated = self.check_ending(ending)?;

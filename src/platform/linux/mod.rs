@@ -50,7 +50,8 @@ pub fn open_direct(path: &Path) -> Option<File> {
         .ok()
 }
 
-/// Lowers the priority of the current thread, so that it does not delay acknowledgements.
+/// Lowers the CPU priority of the current thread, so that its background work does not delay acks to producers. A
+/// failure is only logged.
 pub fn lower_priority() {
     let current = rustix::process::getpriority_process(None);
     // If the process runs with an even lower priority (`nice -n 19`), the thread keeps it.

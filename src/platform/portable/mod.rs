@@ -20,14 +20,15 @@ pub const HAS_LOOPBACK_RANGE: bool = false;
 pub const HAS_CONTAINER_BRIDGE: bool = false;
 pub const MAX_SOCKET_PATH: usize = 103;
 
-/// Does nothing and never fails: this needs Linux's parent-death signal.
+/// Does nothing on this platform, and never fails. The Linux version makes the kernel kill this process when its parent
+/// exits.
 #[expect(clippy::unnecessary_wraps, reason = "on Linux it can fail")]
 pub fn die_with_parent() -> io::Result<()> {
     Ok(())
 }
 
-/// Always `None`: the caller writes and syncs instead. On macOS, a sync of Rust's standard library is
-/// `F_FULLFSYNC`, the only one that survives a power loss.
+/// Always returns `None`, because direct I/O is only implemented for Linux. The caller must open the file normally and
+/// sync after writing. On macOS, Rust syncs with `F_FULLFSYNC`, so the data survives a power loss.
 pub fn open_direct(_path: &Path) -> Option<File> {
     None
 }

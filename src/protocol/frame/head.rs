@@ -15,8 +15,9 @@ pub struct RequestHead {
     pub correlation_id: i32,
 }
 
-/// Reads a request's API key, version and correlation id without the codec, which cannot decode an ApiVersions request
-/// of an unsupported version. Fails if the frame is shorter than eight bytes.
+/// Reads the API key, API version and correlation id from the first eight bytes of a request. This works for any
+/// version, so the broker can respond to an ApiVersions request that it cannot decode. Fails if the frame is shorter
+/// than eight bytes.
 pub fn peek(frame: &[u8]) -> Result<RequestHead, FrameError> {
     let Some(&[k0, k1, v0, v1, c0, c1, c2, c3]) = frame.first_chunk::<8>() else {
         return Err(FrameError::TooShort { len: frame.len() });
@@ -28,8 +29,8 @@ pub fn peek(frame: &[u8]) -> Result<RequestHead, FrameError> {
     })
 }
 
-/// Whether a Produce request may be transactional. Returns false only if its transactional id is null. The frame
-/// need not be validated.
+/// Checks whether the Produce request in `frame` has a transactional id, without decoding the whole request. Also
+/// returns true if the frame is too malformed to tell.
 pub fn is_transactional(frame: &[u8]) -> bool {
     const FLEXIBLE: i16 = 9;
     let Ok(head) = peek(frame) else {

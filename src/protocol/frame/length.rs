@@ -11,7 +11,8 @@ pub const SMALL: usize = 256;
 /// its records.
 pub const PARTITION: usize = 96;
 
-/// An empty frame with space for its length field and `capacity` bytes.
+/// Starts a Kafka frame. The returned buffer holds a 4-byte placeholder for the frame's length, and has room for
+/// `capacity` more bytes.
 pub fn open(capacity: usize) -> BytesMut {
     let mut frame = BytesMut::with_capacity(LENGTH_LEN + capacity);
     frame.put_i32(0);

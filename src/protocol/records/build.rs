@@ -66,7 +66,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Makes this a control batch: a marker from a broker, without data.
+    /// Makes this a control batch (KIP-98), the kind that holds a transaction's commit or abort marker.
     #[must_use]
     pub fn control(mut self) -> Self {
         self.flags |= CONTROL_BIT;

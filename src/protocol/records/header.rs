@@ -137,7 +137,7 @@ impl BatchHeader {
         self.has(TRANSACTIONAL_BIT)
     }
 
-    /// Whether the batch is a marker from a broker, without data.
+    /// Whether this is a control batch (KIP-98), such as a transaction's commit or abort marker.
     pub fn is_control(&self) -> bool {
         self.has(CONTROL_BIT)
     }

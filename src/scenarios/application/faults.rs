@@ -56,7 +56,8 @@ pub enum ApplicationFault {
 }
 
 impl ApplicationFault {
-    /// Whether injecting this kind of fault can produce the fault that is recorded in `period`.
+    /// Whether the fault recorded in `period` is of this kind. `Chaos`, a mix of faults, matches every fault except
+    /// those of the application's own process.
     pub fn causes(self, period: &FaultPeriod) -> bool {
         let is_long = period
             .ended

@@ -49,7 +49,7 @@ impl Finding {
         self
     }
 
-    /// Adds the first [`EXAMPLES`] items as details.
+    /// Adds the first three items of `all` to this finding's details, as examples of the problem.
     #[must_use]
     pub fn examples(self, all: impl IntoIterator<Item = String>) -> Self {
         all.into_iter().take(EXAMPLES).fold(self, Self::detail)

@@ -109,9 +109,11 @@ impl Recording {
     }
 }
 
-/// Checks an application's recorded Kafka traffic against the topics' contents, and returns the report. First waits for
-/// the topics in `options.rules` to stop growing. While records are missing and a connected client could still send
-/// them, repeats the check for up to `options.settle`. Fails if the traffic or the topics cannot be read.
+/// Compares an application's recorded Kafka traffic with the topics' contents, and returns a report of the problems
+/// found. Fails if the traffic or the topics cannot be read.
+///
+/// Gives the application up to `options.settle` to finish its work. First waits for the topics in `options.rules` to
+/// stop growing. Then repeats the check while records are missing and a client is still connected.
 pub async fn verdict(
     handle: &ClusterHandle,
     spec: &ClusterSpec,

@@ -81,8 +81,8 @@ impl StoredBatch {
 }
 
 impl PartitionLog {
-    /// Creates an empty log for the batches read from one partition. `sides` are the inputs and outputs of the user's
-    /// rules that refer to its topic.
+    /// Creates an empty log for the batches read from one partition. The user's rules match an application's input
+    /// records to its output records by id. Each of `sides` tells how one rule gets that id from this topic's records.
     pub fn new(sides: impl Iterator<Item = Side>) -> Self {
         Self {
             sides: sides.collect(),

@@ -85,8 +85,8 @@ impl Round {
             .chain(others)
     }
 
-    /// Returns the Kafka API that the application under test must use for this crash test round to apply. `None` if the
-    /// round needs no particular API.
+    /// Returns the Kafka API that this crash test round depends on, or `None` if there is none. The round only applies
+    /// to applications that use that API.
     pub fn step(self) -> Option<FaultApi> {
         match self {
             Self::KillBefore(step)
@@ -161,8 +161,8 @@ impl RoundStatus {
         }
     }
 
-    /// Returns whether the crash test must stop because this round failed or was inconclusive. A later round would
-    /// report the same problems as its own.
+    /// Whether this round failed or was inconclusive, which stops the crash test. If the test continued, later rounds
+    /// would be blamed for this round's problems.
     pub fn ends_the_test(&self) -> bool {
         matches!(self, Self::Undecided(_) | Self::Failed(_))
     }
@@ -188,8 +188,9 @@ impl RoundStatus {
 }
 
 impl CrashTestResult {
-    /// Changes the round `kill-before-produce` from passed to missed. Call this if the application committed offsets
-    /// before it wrote their output. The round then passed only because no kill fell between those two steps.
+    /// Withdraws a pass of the crash test round `kill-before-produce`. Call this if the application committed input
+    /// offsets before it produced the output. A kill between those two steps would lose records, so the round passed
+    /// only by luck.
     pub fn note_early_commit(&mut self) {
         for result in &mut self.rounds {
             if result.round == Round::KillBefore(FaultApi::Produce)

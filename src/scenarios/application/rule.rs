@@ -86,7 +86,7 @@ impl FromStr for Side {
 }
 
 impl Rule {
-    /// Returns the application input that this rule checks, followed by the outputs.
+    /// Returns the data sources that this `--expect` rule compares: first the application's input, then its outputs.
     pub fn sides(&self) -> impl Iterator<Item = &Side> {
         std::iter::once(&self.input).chain(&self.outputs)
     }
@@ -127,8 +127,9 @@ impl Side {
         prefixes.find(|name| exists(name))
     }
 
-    /// Returns the JSON field path `FIELD` if this side of the rule has the form `TOPIC.FIELD` for `topic`. Returns
-    /// `None` otherwise, such as for a plain `TOPIC`, which selects the record keys.
+    /// Returns the path of the JSON field that identifies the records of `topic`. For example, the side `orders.id`
+    /// gives `id` for the topic `orders`. Returns `None` if this side of the rule names no field of `topic`; a plain
+    /// `orders` identifies records by their keys.
     pub fn field(&self, topic: &str) -> Option<&str> {
         let Self::Topic(text) = self else { return None };
         text.strip_prefix(topic)?.strip_prefix('.')
@@ -151,7 +152,8 @@ impl Side {
     }
 }
 
-/// Escapes a key that is not UTF-8, so that different keys stay different.
+/// Converts a record key to text. A key that is not UTF-8 gets escapes such as `\xff`, so that different binary keys
+/// stay different.
 pub fn key_text(key: &[u8]) -> String {
     std::str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string(), str::to_owned)
 }

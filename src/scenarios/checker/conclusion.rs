@@ -20,7 +20,8 @@ pub enum Conclusion {
 }
 
 impl Conclusion {
-    /// Converts the checker's verdict. `Passed` and `Unknown` become `Interrupted` if the run was interrupted.
+    /// Returns the final result of a run from the checker's `verdict`. If the run was interrupted, a passing or
+    /// inconclusive verdict becomes `Interrupted`.
     pub fn of(history: &History, verdict: Verdict) -> Self {
         let interrupted = history
             .end

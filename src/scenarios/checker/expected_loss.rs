@@ -11,10 +11,11 @@ use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{History, Phase, ProduceOutcome};
 
-/// Checks `history` again, ignoring the acks of lost records. This is for brokers that are declared to allow such loss.
-/// `strict` has the record counts of the first check, which allowed no loss.
+/// Rechecks a run in which the broker lost acked records but is allowed to, treating those records as never acked. The
+/// returned report marks the loss as expected. `strict` has the record counts of the normal check, which found the
+/// loss.
 ///
-/// Returns `None` if the broker allows no loss, no record was lost, or no injected fault is known to have taken effect.
+/// Returns `None` if no loss is allowed, no record was lost, or no injected fault is known to have taken effect.
 pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict

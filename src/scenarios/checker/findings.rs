@@ -219,8 +219,8 @@ impl<'a> ViolationLog<'a> {
         }
     }
 
-    /// Adds a violation. `what` gets the name of the partition and returns the description. `what`
-    /// is only called for the first few violations, which are reported in detail.
+    /// Records a violation of the checked invariant at `place`. `what` builds the description from the partition's
+    /// name. Only the first few violations are described; later ones are just counted.
     pub fn broken(&mut self, place: ViolationLocation, what: impl FnOnce(&str) -> String) {
         self.broken += 1;
         if self.anomalies.len() >= KEPT {

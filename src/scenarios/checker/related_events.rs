@@ -12,8 +12,8 @@ use crate::scenarios::history::{
 /// Limits the number of events of each kind that are reported for a violation.
 const KEPT: usize = 8;
 
-/// Returns the recorded events that help explain an invariant violation at `place`, sorted by time. If `place` names no
-/// record value, looks for the value that was acked at its offset.
+/// Returns the recorded events that help explain an invariant violation at `place`, sorted by time. They include the
+/// writes and reads of the affected record, faults, and leader changes.
 pub fn around(history: &History, mut place: ViolationLocation) -> Vec<RelatedEvent> {
     place.value = place.value.or_else(|| acked_at(history, place));
     let mut found = writes(history, place);

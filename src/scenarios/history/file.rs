@@ -87,7 +87,8 @@ impl<W: Write> Recording<W> {
         &self.history
     }
 
-    /// Writes the closing line and returns the history. Fails if the write fails.
+    /// Completes the history file with a checksum line, flushes it, and returns the recorded history. Fails on an I/O
+    /// error.
     pub fn finish(mut self) -> Result<History, RecordingError> {
         let closed = self.written;
         self.write(&ClosedLine { closed })?;

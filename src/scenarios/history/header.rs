@@ -117,14 +117,15 @@ impl MinimumEvidence {
         }
     }
 
-    /// Returns the numbers of the topics that a client of this kind must have used for the scenario to pass.
+    /// Returns the topics that need a client of this `kind`, as indexes into the run's topics. The scenario can only
+    /// pass if such a client used each of them.
     pub fn topics_with(&self, kind: ClientKind) -> Vec<u32> {
         let own = self.clients.iter().filter(|(needed, _)| *needed == kind);
         own.map(|(_, topic)| *topic).collect()
     }
 
-    /// The offset below which retention may have deleted records from a log that ends at `end`. 0 if the scenario lets
-    /// no records expire.
+    /// Returns the offset below which the scenario allows retention to delete records. `end` is the partition's log end
+    /// offset. Returns 0 if all records must be kept.
     pub fn may_expire(&self, end: i64) -> i64 {
         let keeps = self.keeps.and_then(|keeps| i64::try_from(keeps).ok());
         keeps.map_or(0, |keeps| (end - keeps).max(0))

@@ -113,7 +113,7 @@ pub struct GapException {
 }
 
 impl GapException {
-    /// Returns whether this exemption from the progress check applies to `client` on `partition`.
+    /// Whether this exception allows `client` to stall on `partition` without failing the scenario.
     pub fn covers(&self, client: LoadClient, partition: TopicPartition) -> bool {
         let client = (client.kind(), partition);
         self.only.as_ref().is_none_or(|only| only.contains(&client))
@@ -148,8 +148,9 @@ pub enum DelaySource {
     Sync,
 }
 
-/// Returns how much to extend the time limit of `wait` because the test machine stalled. The result is a weighted sum
-/// of the longest timer delay and the longest disk sync delay during or shortly before the wait.
+/// Returns the extra time to allow for a client's `wait` because the test machine stalled. Only the `delays` during or
+/// shortly before the wait count. The result is a weighted sum of the longest timer delay and the longest disk sync
+/// delay.
 pub fn extension(delays: &[MachineDelay], wait: &Range<Micros>) -> Duration {
     let longest = |source| {
         let overlapping = delays.iter().filter(|delay| {

@@ -208,12 +208,12 @@ pub struct ValuesFromOffset(
 );
 
 impl ValuesFromOffset {
-    /// The range of value ids, without their offsets.
+    /// Returns the ids of these test record values, as a range.
     pub fn range(self) -> ValueRange {
         ValueRange(self.1, self.2)
     }
 
-    /// Each offset with its value.
+    /// Returns each offset in this range of consecutive records, with the id of the record value at that offset.
     pub fn pairs(self) -> impl Iterator<Item = (i64, ValueId)> {
         (self.0..).zip(self.range().ids())
     }

@@ -93,7 +93,7 @@ impl ValueSet {
         Self(merged)
     }
 
-    /// The number of values in the set, not of ranges.
+    /// The number of record values in the set.
     pub fn count(&self) -> u64 {
         self.0.iter().map(|range| range.end - range.start).sum()
     }

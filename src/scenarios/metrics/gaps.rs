@@ -36,9 +36,9 @@ pub struct Gap {
 }
 
 impl ClientProgress<'_> {
-    /// Converts `gap`, a period in which this client made no progress, to an interval for the report. The interval is
-    /// labeled with the client and its partition. Any time in which the client was allowed to stall is cut off its
-    /// start.
+    /// Converts `gap`, a stall of this client, to an interval for the report, labeled with the client and its
+    /// partition. The interval ends when the stall ends. Its length excludes any time in which the scenario allowed the
+    /// client to stall.
     pub fn interval(&self, history: &History, gap: &Gap) -> Interval {
         let partition = history.name_of(self.span.partition);
         Interval {

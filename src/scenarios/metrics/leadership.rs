@@ -256,7 +256,8 @@ impl Acks {
         acks.split_at(acks.partition_point(|ack| ack.at <= at))
     }
 
-    /// The last ack up to `at`, inclusive. `None` if there was none by then.
+    /// Returns the last produce ack for `partition` at or before the time `at`. Returns `None` if there was none by
+    /// then.
     pub fn last_until(&self, partition: TopicPartition, at: Micros) -> Option<Ack> {
         self.split(partition, at).0.last().copied()
     }

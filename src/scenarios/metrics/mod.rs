@@ -211,7 +211,7 @@ impl Metric {
         }
     }
 
-    /// The name that users see in messages and reports. JSON has [`Self::key`] instead.
+    /// The metric's name in messages and reports, such as `Leader Election Time`.
     pub fn label(self) -> &'static str {
         match self {
             Self::Formation => "Cluster Formation Time",

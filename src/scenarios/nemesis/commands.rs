@@ -83,8 +83,8 @@ impl FaultCommands {
         Ok(Self { file, temp, show })
     }
 
-    /// Returns a message if the user did not configure both a command that injects the fault `kind` and a command that
-    /// undoes it. Returns `None` if both exist.
+    /// Checks that the user configured two commands for the fault `kind`: one to inject it and one to undo it. Returns
+    /// an error message if either is missing, and `None` otherwise.
     pub fn lacks(&self, kind: FaultKind) -> Option<&'static str> {
         self.pair(kind).err()
     }

@@ -24,7 +24,8 @@ pub fn seconds(duration: Duration) -> String {
     }
 }
 
-/// Formats a metric's value: a time (given in ms) as seconds, such as `0.21s`, or a count as a whole number.
+/// Formats `value` in the unit of `metric`. Times are passed in ms and shown in seconds, such as `0.21s`. Counts are
+/// shown as whole numbers.
 pub fn value(metric: Metric, value: f64) -> String {
     match metric.unit() {
         Unit::Millis => seconds(Duration::from_secs_f64(value / 1e3)),

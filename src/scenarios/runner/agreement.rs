@@ -76,11 +76,11 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Finds brokers that are advertised with a different host than in `known`. `views` holds each node's Metadata
-/// response. Returns pairs of the responding node and the address that it advertised.
+/// Compares the broker addresses in each node's Metadata response (`views`) with the expected ones in `known`. Returns
+/// each address whose host differs, together with the node that reported it.
 ///
-/// Fails if a port differs, a host is unresolved, the cluster ids differ, or a response's controller is not among its
-/// brokers.
+/// Fails if a port differs or a host is unresolved. Also fails if the cluster ids differ, or a response names none of
+/// its brokers as the controller.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,

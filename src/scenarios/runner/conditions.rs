@@ -137,8 +137,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Lets the test clients abort the transactions that the scenario made them keep open. Does not wait for the
-    /// aborts.
+    /// Lets the test clients abort any transactions that they keep open at the scenario's request. Returns without
+    /// waiting for the aborts.
     pub fn end_transactions(&mut self) {
         self.workloads.iter().for_each(Workload::end_transaction);
         self.blocked = None;
@@ -182,9 +182,11 @@ impl ScenarioRun {
         .await
     }
 
-    /// Returns the log start of a node's replica, from the node's `/status`. If no records expire in this
-    /// scenario, returns 0 without a request, because other Kafka brokers have no `/status`. Fails if the
-    /// node does not respond, or has no such replica.
+    /// Returns the log start offset of a partition's replica on `node`, read from the node's `/status` endpoint. Fails
+    /// if the node does not respond or has no such replica.
+    ///
+    /// If no records expire in this scenario, returns 0 without a request. Such scenarios therefore also work with
+    /// Apache Kafka, which has no `/status`.
     pub async fn log_start(&self, node: NodeId, topic: &str, partition: u32) -> Result<i64, Unmet> {
         let recorder = &self.context.recorder;
         let keeps = recorder.with_history(|history| history.header.minimum.keeps);
@@ -198,8 +200,8 @@ impl ScenarioRun {
         own.map(|own| own.log_start).ok_or_else(missing)
     }
 
-    /// Checks that every replica of the topic on these nodes still lacks acked records. Fails if one has them all, or a
-    /// node's status cannot be read.
+    /// Checks that all replicas of `topic` on `nodes` are still behind: each must be missing at least one acked record.
+    /// Fails if a replica has caught up, or if a node's status cannot be read.
     pub async fn lack_records(&self, nodes: &[NodeId], topic: &LoadTopic) -> Result<(), Unmet> {
         for replica in self.partitions_of(nodes, topic).await? {
             let partition = TopicPartition(topic.number, replica.partition);
@@ -291,11 +293,11 @@ fn is_complete(node: &NodeStatus, goal: &BTreeMap<PartitionKey, i64>) -> Result<
 }
 
 impl ScenarioRun {
-    /// Waits until a new cluster is usable: every broker lists all brokers, all nodes agree on the metadata leader,
-    /// every replica of a temporary topic returns a record written with acks=all, and the metrics ports respond.
+    /// Waits until a new cluster is usable. The nodes must list all brokers, agree on the metadata leader, and serve
+    /// metrics. They must also replicate a record in a temporary topic, which is left out of the run's history.
     ///
-    /// A step that times out is recorded as a failed check, and the scenario continues. Fails on any other error, or if
-    /// the temporary topic cannot be created. That topic's traffic is not recorded.
+    /// If a step times out, records a failed check and continues. Fails on any other error, or if the temporary topic
+    /// cannot be created.
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
         self.expect_in_time(self.all_listed().await)?;
@@ -395,8 +397,9 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until all nodes report the same metadata leader. This reads the nodes' status, because brokers may name
-    /// themselves as the controller in metadata responses (KIP-590). Fails on a timeout.
+    /// Waits until all nodes report the same leader of the metadata Raft group. Fails on a timeout.
+    ///
+    /// Reads each node's status, because the controller id in a Kafka Metadata response may name any broker (KIP-590).
     pub async fn metadata_has_leader(&self) -> Result<(), ScenarioError> {
         until("the metadata has one leader", self.limit(), async || {
             self.same_leader().await
@@ -404,7 +407,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until the first node reports a metadata leader, and returns it. Fails on a timeout.
+    /// Returns the leader of the metadata Raft group, as reported by the cluster's first node. Waits until that node
+    /// knows a leader, and fails on a timeout.
     pub async fn metadata_leader(&self) -> Result<NodeId, ScenarioError> {
         until("the metadata has a leader", self.limit(), async || {
             let nodes = self.node_statuses().await?;

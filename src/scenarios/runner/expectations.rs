@@ -63,8 +63,8 @@ impl ScenarioRun {
         }
     }
 
-    /// Checks that no record sent after `since` was acked, and records the result under the description `what`. Records
-    /// sent within the grace period [`IN_FLIGHT`] are exempt.
+    /// Checks that the cluster stopped acking records at `since`, and records the result under the description `what`.
+    /// Records sent up to 100 ms later ([`IN_FLIGHT`]) may still be acked.
     pub fn expect_no_acks(&self, what: &str, since: Micros) {
         let acked = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
@@ -185,14 +185,14 @@ pub struct ActiveException {
 }
 
 impl ActiveException {
-    /// Restricts this exemption from the progress check to `clients`. It then does not excuse a stall of any other
-    /// client.
+    /// Limits this exception to `clients`: they may stall without failing the scenario, while all other clients must
+    /// still make progress.
     pub fn only(mut self, clients: &[(ClientKind, TopicPartition)]) -> Self {
         self.exception.only = Some(clients.to_vec());
         self
     }
 
-    /// Whether this exemption from the progress check applies to `client` on `partition`.
+    /// Whether this exception allows `client` to stall on `partition` without failing the scenario.
     pub fn covers(&self, client: LoadClient, partition: TopicPartition) -> bool {
         self.exception.covers(client, partition)
     }

@@ -33,10 +33,10 @@ impl ScenarioRun {
         self.read_committed().await
     }
 
-    /// Ends all injected faults and records every node's metadata. This helps to diagnose an aborted scenario, which
-    /// stale metadata may have caused.
+    /// Ends all injected faults and adds each node's metadata to the history, to help diagnose an aborted scenario.
+    /// Does not fail if a node is unreachable.
     ///
-    /// Records nothing if a fault cannot be ended. The later cleanup retries that fault and reports the error.
+    /// Records no metadata if a fault cannot be ended. The scenario's cleanup retries that fault and reports the error.
     pub async fn heal_and_record_metadata(&mut self) {
         self.step("reading the metadata of all nodes");
         let failures = match &mut self.nemesis {
@@ -191,8 +191,8 @@ impl ScenarioRun {
         Ok(self.durable_end(partition).max(end.end))
     }
 
-    /// Returns the offset after the last acked record that the partition must still hold. If the scenario allows its
-    /// faults to lose acked records, only records sent in the scenario's latest phase count.
+    /// Returns the offset that the partition's log must reach at the end of the run: one past the last acked record. If
+    /// the run is allowed to lose acked records, only records sent in the scenario's latest phase count.
     pub fn durable_end(&self, partition: TopicPartition) -> i64 {
         if self.plan.allowed_loss().is_none() {
             return self.acked_end(partition);
@@ -235,9 +235,11 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Records each node's final Metadata response for the checker to compare. First stops the background metadata
-    /// polling, so that no later response is recorded, and waits up to a time limit for all nodes to report the same
-    /// leaders and full ISRs. Fails if a node does not respond in time.
+    /// Stops the background metadata polling, and records each node's final Metadata response in the run's history.
+    /// Fails if a node does not respond in time.
+    ///
+    /// Waits for all nodes to report the same leaders and full ISRs. If that times out, the responses are recorded
+    /// anyway, and the checker reports the differences.
     pub async fn read_metadata(&mut self) -> Result<(), ScenarioError> {
         abort(&mut self.observers).await;
         let alike = until(

@@ -71,8 +71,9 @@ impl ScenarioRun {
         }
     }
 
-    /// Adds a member to each running consumer group, and starts new consumer groups and producers. If these clients
-    /// time out, records a failed check and returns `Ok`. Any other error is returned.
+    /// Tests that the cluster accepts new clients: adds a member to each running consumer group, and starts new
+    /// consumer groups and producers. A timeout is recorded as a failed check of the scenario. Returns an error only if
+    /// the producers cannot start for another reason.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         self.rebalance();
         self.new_clients_start().await?;
@@ -148,9 +149,10 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Waits until each consumer and consumer group has read a record that was acked at or after `since`. Scenarios
-    /// call this before they end a fault, to detect consumers that stall during it. A timeout is recorded as a failed
-    /// check of the run; it does not return an error.
+    /// Waits until each consumer and consumer group has read a record that was acked at or after `since`. Call this
+    /// before ending a fault, to detect consumers that stall during the fault.
+    ///
+    /// On a timeout, records a failed check and still returns `Ok`.
     pub async fn wait_for_consumers(&self, since: Micros) -> Result<(), ScenarioError> {
         let first = |acked: &[OffsetAtTime]| acked.iter().find(|ack| ack.at >= since).copied();
         let mut goals = self.consumer_goals(|_| true, first);

@@ -21,7 +21,7 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// The same partition with other replicas.
+    /// Returns a copy of this placement that assigns the partition to `replicas`.
     #[must_use]
     pub fn on(&self, replicas: &[NodeId]) -> Self {
         Self {
@@ -59,14 +59,14 @@ pub struct Mover {
 }
 
 impl Mover {
-    /// Asks `broker` to reassign a partition to the replicas in `target`. Returns when the reassignment is accepted,
-    /// without waiting for it to finish. Fails if the broker is unreachable or rejects it.
+    /// Asks `broker` to reassign a partition to the replicas in `target` (KIP-455). Returns when the reassignment is
+    /// accepted, without waiting for it to finish. Fails if the broker is unreachable or rejects the request.
     pub async fn start(&self, broker: NodeId, target: &Placement) -> Result<(), CallError> {
         self.reassign(broker, target, Some(&target.replicas)).await
     }
 
-    /// Asks `broker` to cancel the reassignment of a partition. Fails if the broker is unreachable or rejects
-    /// that, with NO_REASSIGNMENT_IN_PROGRESS if the move has ended.
+    /// Asks `broker` to cancel the reassignment of a partition (KIP-455). Fails if the broker is unreachable or rejects
+    /// the request. If the reassignment has already ended, the error is `NO_REASSIGNMENT_IN_PROGRESS`.
     pub async fn cancel(&self, broker: NodeId, partition: &Placement) -> Result<(), CallError> {
         self.reassign(broker, partition, None).await
     }

@@ -62,8 +62,8 @@ impl PartialEq for Scenario {
 impl Eq for Scenario {}
 
 impl Scenario {
-    /// Creates a scenario with defaults: it injects no faults, and `scenario all` runs it only with `--extended`. Its
-    /// runs must include a producer, a consumer and a consumer group on the first topic.
+    /// Creates a scenario that runs `phases`. By default, it declares no faults, and expects a producer, a consumer and
+    /// a consumer group on its first topic. The `scenario all` command skips it unless `--extended` is given.
     pub const fn new(name: &'static str, summary: &'static str, phases: Phases) -> Self {
         Self {
             name,
@@ -127,8 +127,8 @@ impl Scenario {
         self.obstacle(plan).map(unsupported).map_or(Ok(()), Err)
     }
 
-    /// Returns the clients, faults and checks that a run of this scenario must at least record in order to pass.
-    /// Combines this scenario's requirements with those that all scenarios share.
+    /// Returns the minimum that a run on `nodes` nodes must contain to pass: which clients, and how many faults and
+    /// checks. This keeps a run that tested nothing from passing.
     pub fn minimum_evidence(&self, nodes: usize, plan: &RunPlan) -> MinimumEvidence {
         let own = (self.evidence)(plan, nodes);
         let producer = match plan.acks {

@@ -137,8 +137,8 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Returns the largest set of nodes that is less than half of the cluster. Picks `leaders[1..]` first, then
-    /// `leaders[0]`, then the other nodes.
+    /// Returns as many nodes as can fail while a majority remains. Prefers the nodes in `leaders`, and among those
+    /// picks `leaders[0]` last.
     pub fn minority_of(&self, leaders: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|node| (!leaders.contains(node), leaders.first() == Some(node)));
@@ -208,15 +208,18 @@ impl ScenarioRun {
         self.record(Event::Phase(PhaseMark { at, phase, quorum }));
     }
 
-    /// Starts the scenario's phase before the first fault, and waits until records are acked and consumed. On a
-    /// timeout, records a failed check and returns `Ok`, so that the scenario continues. Any other error is returned.
+    /// Begins the scenario's initial, fault-free phase, and waits until records are acked and consumed. A timeout is
+    /// recorded as a failed check and returns `Ok`, so that the scenario continues. Any other error of the wait is
+    /// returned.
     pub async fn before(&self) -> Result<(), ScenarioError> {
         self.phase(Phase::Before, true);
         self.expect_in_time(self.acks("load before the fault").await)
     }
 
-    /// Ends a scenario after its faults are healed: records the healing, starts new clients and a rebalance, waits
-    /// until new records are acked, and runs the final checks. Fails if a step times out.
+    /// Ends a scenario by checking that the cluster works again. Call it after all faults are healed.
+    ///
+    /// Starts new clients and a rebalance, waits until new records are acked, and runs the final checks. Fails if the
+    /// acks or the final checks time out.
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
         self.all_healed();
         self.phase(Phase::After, true);
@@ -232,8 +235,8 @@ impl ScenarioRun {
         self.record(Event::Healed(Healed { at }));
     }
 
-    /// Waits until at least [`RunPlan::messages`] new records are acked, and then waits for the consumers. Each
-    /// partition under load must get at least half of an equal share of those acks.
+    /// Lets the test load run until at least [`RunPlan::messages`] more records are acked, and then waits for the
+    /// consumers. With N partitions under load, each must get at least 1/(2N) of that number.
     ///
     /// `step` is the progress text for the user. Fails if the acks time out.
     pub async fn acks(&self, step: &str) -> Result<(), ScenarioError> {
@@ -307,11 +310,11 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until every partition of `topic` has a leader that is not in `old`. Fails after the timeout
-    /// [`Self::limit`].
+    /// Waits until every partition of `topic` has a leader that is not in `old`. Fails after the scenario's progress
+    /// timeout, [`Self::limit`].
     ///
-    /// On an external cluster, an old leader may already have taken over again. There it is enough that a new leader
-    /// was seen since the last fault.
+    /// An external cluster may quickly move leadership back to an old leader. On such a cluster, any new leader since
+    /// the last fault counts.
     pub async fn replaced(&self, topic: &LoadTopic, old: &[NodeId]) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
         until_now("new leaders are elected", self.limit(), || {
@@ -387,8 +390,8 @@ impl ScenarioRun {
         Ok([led, own])
     }
 
-    /// The log end of a node's replica as clients see it: the high watermark that the node returns. Fails if
-    /// the fetch gets an error or no response.
+    /// Asks `node` for the high watermark of its replica of `partition`. To clients, that is the end of the log. Fails
+    /// if the node returns an error or does not respond.
     pub async fn log_end(
         &self,
         node: NodeId,
@@ -415,8 +418,8 @@ impl ScenarioRun {
         }));
     }
 
-    /// Waits until `length` has passed since the time `since`, which counts from the start of the scenario. Does not
-    /// fail in practice: the wait has a timeout, but it is [`Self::limit`] longer than `length`.
+    /// Waits until `length` has passed since `since`, a time measured from the start of the scenario. Does not fail in
+    /// practice; the `Result` comes from the polling helper that it uses.
     pub async fn until_after(&self, since: Micros, length: Duration) -> Result<(), ScenarioError> {
         until_now("time passes", length + self.limit(), || {
             match self.now().since(since) {

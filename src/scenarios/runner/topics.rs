@@ -124,11 +124,11 @@ impl ScenarioRun {
         self.record(Event::TopicDeleted(TopicDeleted { at, topic }));
     }
 
-    /// Deletes `topic` while `node` is down, and returns a new topic with the same name and partition count. Fails if a
-    /// step is rejected or times out.
+    /// Deletes and recreates `topic` so that `node` misses the deletion. Returns the new topic, which has the same name
+    /// and partition count. Fails if a step is rejected or times out.
     ///
-    /// First stops the load on `topic`, reads its replicas and kills `node`. Restarts `node` before creating the new
-    /// topic.
+    /// First stops the topic's load and records its contents for the checker. Then kills `node`, deletes the topic,
+    /// restarts `node`, and creates the topic again.
     pub async fn create_again(
         &mut self,
         topic: &LoadTopic,

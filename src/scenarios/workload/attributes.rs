@@ -38,9 +38,10 @@ pub fn header(timestamp: i64) -> Header {
     (Bytes::from_static(SENT_MS), Some(text))
 }
 
-/// Whether `record` still has the key and the header that its producer gave it. The expected key is derived from
-/// `value`. The header must match the record's timestamp, unless `stamped` is `LogAppendTime`, where the broker
-/// replaces the timestamp.
+/// Whether the test record `record` still has the key and the header that it was produced with.
+///
+/// The key must match the record's id, `value`. The header must hold a copy of the record's timestamp. If `stamped` is
+/// `LogAppendTime`, the broker has replaced the timestamp, so only the header's name is checked.
 pub fn are_intact(record: &Record, value: ValueId, stamped: TimestampType) -> bool {
     let headers_fit = match (&record.headers[..], stamped) {
         ([only], TimestampType::CreateTime) => *only == header(record.timestamp),

@@ -73,8 +73,8 @@ impl Cursor {
         }
     }
 
-    /// Reads the partition without a consumer group, from [`Self::position`] on, until the task is
-    /// aborted.
+    /// Consumes the partition from [`Self::position`] until the task is aborted, without a consumer group. Records the
+    /// fetches in the test history under `client`, and retries failed ones.
     pub async fn read_on(mut self, client: ClientId) {
         let assignment = AssignmentId::Own(0);
         let reader = ReaderIdentity { client, assignment };
@@ -83,11 +83,11 @@ impl Cursor {
         }
     }
 
-    /// Polls the high watermark of this cursor's partition, and records each response in the run's history as a read by
-    /// `client`. The last poll is sent after `stop` is set, so its response must cover the last ack.
+    /// Polls the partition's high watermark, and records each response in the run's history as a read by `client`.
+    /// Continues after a failed poll. Once `stop` is set, polls one last time to cover the last acked record.
     ///
-    /// Each fetch reads from offset 0. If the high watermark went back, a fetch at the log end would only return
-    /// `OFFSET_NOT_AVAILABLE` (KIP-392) and not show the lower high watermark.
+    /// Each poll fetches from offset 0, so that it also sees a high watermark that has decreased. A fetch at the log
+    /// end would then only get `OFFSET_NOT_AVAILABLE` (KIP-392).
     pub async fn poll_high_watermark(mut self, client: ClientId, mut stop: watch::Receiver<bool>) {
         let mut ticks = tokio::time::interval(POLL_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

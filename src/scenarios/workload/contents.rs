@@ -55,11 +55,12 @@ pub fn last_stable_lag(data: &PartitionData) -> i64 {
     data.high_watermark.saturating_sub(data.last_stable_offset)
 }
 
-/// Decodes the fetched records within `bounds`, and skips aborted transactions. `run` is the test run's id, which
-/// identifies its own records. `hash` is the content hash of earlier responses, which the result continues.
+/// Decodes one partition's records from a Fetch response. Skips aborted transactions and offsets outside `bounds`.
+/// `run` is the id that marks this test run's records. `hash` is a running hash of the records read so far, and the
+/// result holds its new value.
 ///
 /// A corrupt batch is reported as one corrupt record. Decoding stops at an unreadable batch header. The lower bound
-/// applies only to the first batch, so that the checker can detect offsets that go backward in later batches.
+/// applies only to the first batch, so that the checker can detect offsets that go backward.
 pub fn read(data: PartitionData, mut bounds: Bounds, run: u64, hash: u64) -> FetchedRecords {
     let mut fetched = FetchedRecords {
         records: Records::default(),

@@ -48,8 +48,9 @@ impl CoordinatorClient {
         }
     }
 
-    /// Repeats a request until a coordinator answers it without a retriable error. `code` returns
-    /// the error code of an answer.
+    /// Sends `request` to the coordinator, and returns the first response that is a success or a non-retriable error.
+    /// Retries without limit after connection failures, timeouts and retriable errors. `code` extracts the Kafka error
+    /// code from a response.
     pub async fn call<R: Api + Clone>(
         &mut self,
         request: R,

@@ -9,10 +9,11 @@ use crate::client::{CallError, ClientError};
 use crate::model::defaults::PROGRESS_TIMEOUT;
 use crate::scenarios::error::{ScenarioError, Unmet, until};
 
-/// Requests a new producer id from `brokers` in turn, until one returns it. Returns `None` with acks=1, which allows no
-/// idempotence. Fails on a timeout.
+/// Gets a new producer id for an idempotent producer. Returns `None` if the test run uses acks=1, which rules out
+/// idempotence.
 ///
-/// Retries are needed because an Apache Kafka broker rejects its first request while it fetches a block of ids.
+/// Tries `brokers` in rotation, and fails if none returns an id in time. Retries are needed because an Apache Kafka
+/// broker rejects its first request while it fetches a block of ids.
 pub async fn identity(
     context: &RunContext,
     brokers: impl IntoIterator<Item = &SocketAddr>,

@@ -31,8 +31,8 @@ pub struct IdleConsumers {
 }
 
 impl IdleConsumers {
-    /// Starts consumers that wait on every broker for the first record of `topic`. The topic must have one empty
-    /// partition with a replica on every node. It must not be one of the topics recorded for the checker.
+    /// Starts consumers on every broker that wait for the first record of `topic`. The topic must have one empty
+    /// partition, with a replica on every node. Use a separate topic that the run's history does not track.
     pub fn start(context: &RunContext, topic: String) -> Self {
         let brokers = context.brokers.values().flat_map(|addr| [*addr; PER_NODE]);
         Self {

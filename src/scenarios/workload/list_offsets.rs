@@ -13,8 +13,11 @@ use crate::scenarios::history::{Event, LogEnd, TopicPartition};
 /// Shorter than the time for which a scenario isolates a leader that was replaced.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
-/// Waits until `node` leads the partition, then polls it with ListOffsets and records the latest offset until the task
-/// is aborted. Polling continues after the node loses leadership, like a client with stale metadata.
+/// Repeatedly asks `node` for the partition's latest offset (ListOffsets), and adds each result to the scenario's
+/// history. Failed requests are ignored.
+///
+/// Starts once `node` leads the partition, and runs until the task is aborted. It keeps asking after a leader change,
+/// like a client with stale metadata.
 pub async fn poll(context: RunContext, node: NodeId, topic: Arc<str>, partition: TopicPartition) {
     let mut ticks = interval(POLL_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

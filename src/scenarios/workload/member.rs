@@ -116,7 +116,9 @@ impl From<MembershipError> for NextAction {
 }
 
 impl Member {
-    /// A member of the consumer group of `topic` that has not joined yet. It leaves when `stop` turns true.
+    /// Creates a test consumer for the consumer group that reads `topic`. It does not join yet. `kind` selects eager
+    /// rebalancing, static membership (KIP-345) or cooperative rebalancing (KIP-429). It leaves the group when `stop`
+    /// becomes true.
     pub fn new(
         context: &RunContext,
         topic: &LoadTopic,
@@ -433,7 +435,8 @@ pub async fn committed_offsets(
     let coordinator = Connection::open(found.addr, timeout).await?;
     let partitions: Vec<u32> = (0..topic.partitions).collect();
     // The markers of a committed transaction follow later. Until then, its offsets are not returned.
-    let request = offsets::question(&group, &topic.name, &partitions).with_require_stable(true);
+    let request =
+        offsets::fetch_request(&group, &topic.name, &partitions).with_require_stable(true);
     let (client, sent) = (recorder.next_client(), recorder.now());
     let answer = coordinator.call(request, timeout).await?;
     let answered = recorder.now();

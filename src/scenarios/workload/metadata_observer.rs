@@ -25,8 +25,8 @@ pub struct MetadataObserver {
 }
 
 impl MetadataObserver {
-    /// Sends periodic Metadata requests to the observed node, and records each change of its brokers or topics in the
-    /// run's history. Runs until the task is aborted.
+    /// Polls the observed node with Metadata requests, and records each change of its brokers or topics in the run's
+    /// history. After a failed request, the next poll reconnects. Runs until the task is aborted.
     pub async fn run(self) {
         let mut ticks = tokio::time::interval(ASK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

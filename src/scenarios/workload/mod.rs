@@ -404,8 +404,8 @@ impl Workload {
         self.load.send_replace(LoadState::On(Instant::now()));
     }
 
-    /// Makes the workload's transactional client keep a transaction open until [`Self::end_transaction`] is called.
-    /// This applies to the next transaction that the client would abort.
+    /// Makes the workload's transactional client postpone its next planned abort. That transaction stays open until
+    /// [`Self::end_transaction`] is called.
     pub fn keep_transaction_open(&self) {
         self.keep_open.send_replace(KeepOpen::Requested);
     }
@@ -430,8 +430,8 @@ impl Workload {
         *self.keep_open.borrow() == KeepOpen::Open
     }
 
-    /// Lets the client abort the transaction that [`Self::keep_transaction_open`] made it keep open. Does not wait for
-    /// the abort.
+    /// Lets the workload's transactional client abort the transaction that it holds open after
+    /// [`Self::keep_transaction_open`]. Does not wait for the abort.
     pub fn end_transaction(&self) {
         self.keep_open.send_replace(KeepOpen::No);
     }

@@ -134,8 +134,8 @@ impl PartitionProducer {
         }
     }
 
-    /// Produces records to the partition on schedule. Returns when the schedule has ended and every batch is acked or
-    /// abandoned.
+    /// Produces the workload's records to this producer's partition, and records each attempt in the history, including
+    /// failed ones. Returns when there are no more records to produce and every batch is acked or abandoned.
     pub async fn run(mut self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);

@@ -304,7 +304,7 @@ mod tests {
         );
         let fetched = |code| {
             error(
-                offsets::question("g", "t", &[2]),
+                offsets::fetch_request("g", "t", &[2]),
                 OffsetFetchResponse::default().with_error_code(code),
             )
         };

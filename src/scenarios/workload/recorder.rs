@@ -115,8 +115,10 @@ impl Recorder {
         self.state().producer_ids.insert(id)
     }
 
-    /// Returns how long a client must pause after a response with this `throttle_time_ms` (KIP-219), or `None` if it is
-    /// not throttled. Records a test failure if the pause is longer than a consumer may go without progress.
+    /// Converts a response's `throttle_time_ms` into the time that the client must pause (KIP-219). Returns `None` if
+    /// the client is not throttled.
+    ///
+    /// A scenario limits how long its consumers may stall. A pause above that limit is recorded as a failed check.
     pub fn throttle(&self, throttle_time_ms: i32) -> Option<Duration> {
         let millis = u64::try_from(throttle_time_ms)
             .ok()
@@ -145,7 +147,8 @@ impl Recorder {
         self.state().slowdown = slowdown;
     }
 
-    /// Appends an event to the history, unless that is closed. [`Self::finish`] reports any failure to record.
+    /// Appends an event to the scenario's history. Does nothing once the recording has finished. If the event cannot be
+    /// recorded, [`Self::finish`] returns the error later.
     pub fn record(&self, event: Event) {
         if let Event::Produce(attempt) = &event
             && attempt.is_acked()

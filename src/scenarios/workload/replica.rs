@@ -61,8 +61,9 @@ impl Replica<'_> {
         reading.run(self, patience).await
     }
 
-    /// Reads this replica's records from offset 0 up to, but excluding, `goal`, with `read_committed`. Stops early if
-    /// no records arrive within `patience`, or if retention has deleted the next ones.
+    /// Reads this replica's records at the offsets `0..goal`, with `read_committed`. Retries failed fetches. Stops
+    /// early if no records arrive within `patience`, or if retention has deleted the next ones. The result's `unread`
+    /// field then gives the reason.
     pub async fn read_stable(self, goal: i64, patience: Duration) -> StableRead {
         let reading = ReplicaReadState::new(self, 0..goal, READ_COMMITTED);
         let read = reading.run(self, patience).await;
@@ -79,8 +80,8 @@ impl Replica<'_> {
         }
     }
 
-    /// Fetches from this replica with `read_committed`, starting at offset 0, and records each successful response in
-    /// the run's history. Runs until the task is aborted.
+    /// Polls this replica with `read_committed` fetches, starting at offset 0, until the task is aborted. Records each
+    /// successful response in the run's history, and retries failed fetches.
     pub async fn poll_read_committed(self) {
         let mut reading = ReplicaReadState::new(self, 0..i64::MAX, READ_COMMITTED);
         loop {
@@ -276,7 +277,10 @@ async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, Unmet> {
 }
 
 /// Checks that `leader` accepts writes by producing one record to partition 0 of `topic`. Fails if the record is not
-/// acked. The write is not recorded, so `topic` must not be one whose records the checker verifies.
+/// acked.
+///
+/// Use a topic that the checker ignores. The write is not in the test history, so the checker would report the record
+/// as unexpected.
 pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> Result<(), Unmet> {
     let value_header = ValueHeader {
         run: context.run,

@@ -36,7 +36,8 @@ impl SilentBrokers {
         self.table().remove(&node);
     }
 
-    /// Whether a request to the broker has timed out within the last `SKIPPED_FOR`, with no response since.
+    /// Whether clients should skip the broker `node`: a request to it timed out within the last second, and it has not
+    /// responded since.
     pub fn contains(&self, node: NodeId) -> bool {
         self.table()
             .get(&node)
@@ -139,8 +140,9 @@ impl BrokerRotation {
         self.last_leader = Some(self.at);
     }
 
-    /// Switches to `leader` if it differs from the last known leader and has not timed out recently. Otherwise switches
-    /// to the next broker, so that stale metadata cannot keep a client on the wrong one.
+    /// Chooses the broker for the client's next request. Picks `leader` if it is a newly reported leader that has not
+    /// timed out recently. Otherwise picks the next broker in turn, so that stale metadata cannot keep the client on
+    /// the wrong one.
     pub fn follow(&mut self, leader: Option<NodeId>) {
         match leader.filter(|node| leader != self.last_leader && !self.silent.contains(*node)) {
             Some(node) => {

@@ -101,7 +101,8 @@ struct Hit {
 }
 
 impl Searcher {
-    /// Searches for the newest records of one partition after the other, until the task is aborted.
+    /// Periodically queries the search API for the newest records of each partition in turn, and records the hits in
+    /// the run's history. Failed searches are ignored. Runs until the task is aborted.
     pub async fn run(self) {
         let mut ticks = tokio::time::interval(SAMPLE_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -111,8 +112,11 @@ impl Searcher {
         }
     }
 
-    /// Searches one node for the newest records of every partition of this searcher's topic. Repeats each search until
-    /// the node has indexed all records, the node rejects the search, or `INDEXING_TIMEOUT` has passed.
+    /// Searches one node for the newest records of each partition of this searcher's topic, and records the hits for
+    /// the checker.
+    ///
+    /// Repeats each search until the node has indexed all records. Gives up silently on a timeout, or if the node
+    /// responds with HTTP 503.
     pub async fn read_newest(&self) {
         let deadline = Instant::now() + INDEXING_TIMEOUT;
         let read = async |partition| {

@@ -97,8 +97,8 @@ pub struct OpenTransaction {
 }
 
 impl OpenTransaction {
-    /// Returns whether the transaction has written any records so far. Beginning a transaction writes only to the first
-    /// output partition, for which a small transaction may have no records.
+    /// Whether the transaction has written any records so far. This can be false after it has begun, because its first
+    /// write covers only one output partition and may be empty.
     pub fn has_written(&self) -> bool {
         !self.pending.entry.values.is_empty()
     }
@@ -112,8 +112,10 @@ impl OpenTransaction {
 }
 
 impl Session {
-    /// Starts a session of the workload's transactional client. Fences earlier producers of its transactional id with
-    /// InitProducerId, and resumes reading at the committed input offset.
+    /// Starts a session of the test client that consumes and produces in transactions (KIP-98). Sends InitProducerId to
+    /// fence earlier producers with the same transactional id. Reading resumes at the committed input offset.
+    ///
+    /// Retries failed requests until they succeed, without a time limit.
     pub async fn begin(config: &Arc<ProcessorConfig>, protocol: TransactionProtocol) -> Self {
         let context = &config.context;
         let (id, group) = (config.transactional_id(), group_of(&config.input_topic));
@@ -153,8 +155,8 @@ impl Session {
         }
     }
 
-    /// Fetches records from the session's input partition for its next transaction. Returns false if there are none
-    /// yet.
+    /// Fetches input records for the session's next transaction. Returns whether any are ready to process. A failed
+    /// fetch adds no records, and the caller can try again.
     pub async fn read(&mut self) -> bool {
         let assignment = AssignmentId::Group {
             group: Arc::from(group_of(&self.config.input_topic)),
@@ -347,7 +349,7 @@ async fn committed(
 ) -> i64 {
     let group = group_of(&config.input_topic);
     let partition = config.input;
-    let question = offsets::question(&group, &config.input_topic.name, &[partition.1]);
+    let question = offsets::fetch_request(&group, &config.input_topic.name, &[partition.1]);
     let code = |answer: &OffsetFetchResponse| {
         offsets::committed(answer, &config.input_topic.name)
             .err()

@@ -18,6 +18,8 @@ pub struct ClientSpans {
 }
 
 impl ClientSpans {
+    /// Creates a tracker for the periods in which the workload's producers and consumers are active. It writes these
+    /// periods to `recorder`.
     pub fn new(recorder: &Recorder) -> Self {
         Self {
             recorder: recorder.clone(),
@@ -28,8 +30,9 @@ impl ClientSpans {
         }
     }
 
-    /// Tracks the time during which a producer is active. Ignores producers that send nothing, never switch brokers, or
-    /// have a non-default timeout.
+    /// Registers a producer, so that the run's history records when it was active. Ignores a producer that sends
+    /// nothing. Also ignores one that may not find a new leader in the usual time, because it never switches brokers or
+    /// has a non-default timeout.
     pub fn add_producer(&mut self, config: &LoadConfig) {
         let (options, pace) = (config.options, config.pace);
         let finds_leader =
@@ -52,8 +55,8 @@ impl ClientSpans {
         self.consumers.push((client, partition));
     }
 
-    /// Registers the consumer group of `topic`, so that the history records when it was expected to read and commit on
-    /// each partition.
+    /// Notes that the consumer group of `topic` is expected to read and commit on every partition. The run's history
+    /// records the period in which this expectation held.
     pub fn add_group(&mut self, topic: &LoadTopic) {
         for partition in topic.all() {
             self.add_consumer(LoadClient::GroupReads, partition);
@@ -76,8 +79,8 @@ impl ClientSpans {
         self.load_stopped.get_or_insert(self.recorder.now());
     }
 
-    /// Records in the history when each client was active: producers at most until the load stopped,
-    /// consumers until now. Does nothing before [`Self::begin`].
+    /// Adds each client's start and end time to the test history. A producer ends no later than when the load stopped,
+    /// and a consumer ends now. Does nothing if [`Self::begin`] was not called.
     pub fn record(&self) {
         let Some(began) = self.began else { return };
         let now = self.recorder.now();

@@ -2,7 +2,7 @@
 
 use tokio::task::{JoinError, JoinSet};
 
-/// Waits until all clients have ended.
+/// Waits until all client tasks have ended. If a task panicked, the panic continues in the caller.
 pub async fn join(clients: &mut JoinSet<()>) {
     while let Some(ended) = clients.join_next().await {
         resume_panic(ended);

@@ -28,7 +28,8 @@ enum State {
 }
 
 impl Batch {
-    /// An unsent batch. `first` is the position of its first record among the producer's records for the partition.
+    /// Creates an unsent batch of `records` records, encoded in `bytes`. `first` is the number of records that the
+    /// producer generated for the partition before this batch. `sequence` is the batch's base sequence number.
     pub fn new(bytes: Bytes, first: u64, records: u32, sequence: i32) -> Self {
         Self {
             bytes,
@@ -93,7 +94,8 @@ impl Window {
         self.batches.iter().filter(flies).count()
     }
 
-    /// Whether a new batch may be created and sent now.
+    /// Whether the producer may create and send a new batch. False while the maximum number of batches is pending, and
+    /// while the producer recovers from a failed request.
     pub fn has_room(&self) -> bool {
         !self.probing && !self.failed && self.batches.len() < self.most
     }
@@ -121,8 +123,10 @@ impl Window {
         self.settle(first, AttemptDecision::Retry)
     }
 
-    /// Removes a batch after a produce attempt, or marks it for a retry, as `next` says. `first` identifies the batch
-    /// by the number of its first record. Returns what the producer should do next.
+    /// Updates the producer's pending batches after a produce attempt. `next` says whether the attempted batch is
+    /// removed or kept for a retry. `first` is the number of that batch's first record.
+    ///
+    /// Returns whether the producer must now switch brokers, get a new producer id, or just continue.
     pub fn settle(&mut self, first: u64, next: AttemptDecision) -> NextStep {
         let Some(place) = self.batches.iter().position(|batch| batch.first == first) else {
             return NextStep::None;

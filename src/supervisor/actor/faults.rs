@@ -166,8 +166,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Postpones the end of a timed pause of `node` if that end is imminent. This gives the client that requested the
-    /// pause time to see the node as paused.
+    /// Briefly delays the automatic resume of the paused `node`, if the resume is about to happen. This gives the
+    /// client that requested the pause time to see the node as paused.
     pub fn keep_pause_visible(&mut self, node: NodeId) {
         let pause = Fault::Process(node, ProcessFault::Pause);
         if let Some(active) = self.faults.iter_mut().find(|active| active.fault == pause) {
@@ -241,7 +241,8 @@ impl Supervisor {
             .is_some_and(|active| active.fault.is_instant())
     }
 
-    /// Ends the faults whose time is over.
+    /// Ends the injected faults whose duration has elapsed at `now`. If a fault cannot be ended yet, a later call tries
+    /// again.
     pub fn expire_faults(&mut self, now: Instant) {
         while let Some(active) = self
             .faults

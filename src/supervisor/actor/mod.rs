@@ -112,7 +112,9 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// A supervisor whose nodes are not started yet. The start timeout counts from `began`.
+    /// Creates a supervisor whose nodes are not started yet. The timeout for the cluster's start counts from `began`.
+    ///
+    /// `relays` are the proxies that inject faults between nodes. `clients` are those between Kafka clients and nodes.
     pub fn new(
         prepared: PreparedCluster,
         (relays, clients): (Option<Relays>, Option<ClientRelays>),

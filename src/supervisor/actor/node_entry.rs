@@ -93,7 +93,8 @@ impl NodeEntry {
         self.died
     }
 
-    /// Identifies the node's current or most recent process by node id and start count. This is not a Unix pid.
+    /// Returns the supervisor's id for the node's latest process. It consists of the node id and the number of times
+    /// that the node was started.
     pub fn process_id(&self) -> NodeProcessId {
         NodeProcessId {
             node: self.id,
@@ -155,7 +156,7 @@ impl NodeEntry {
         self.expect_exit(Some(kill_at));
     }
 
-    /// Sends SIGKILL and marks the exit as expected. Does not wait for it.
+    /// Sends SIGKILL to the node's process, without waiting for it to exit. The exit will not count as a crash.
     pub fn kill(&mut self) {
         self.signal(Signal::SIGKILL);
         self.expect_exit(None);

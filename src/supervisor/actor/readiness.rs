@@ -68,7 +68,8 @@ impl Supervisor {
         self.emit(ClusterEvent::PhasePassed { phase });
     }
 
-    /// How many brokers a node must list in its Metadata response.
+    /// Returns how many brokers a node must list in its Metadata response to count as ready. The number is 1 unless the
+    /// cluster is starting.
     pub fn required_brokers(&self) -> usize {
         let start = self.start.as_ref();
         start.map_or(1, |start| start.conditions.required_brokers())

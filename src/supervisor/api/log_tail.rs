@@ -11,9 +11,10 @@ const WINDOW: u64 = 64 << 10;
 /// What marks an error line: the log level, or the text that a panic prints.
 const ERRORS: [&str; 2] = ["ERROR", "panicked"];
 
-/// The last error lines after byte `from`; if there are none, the last lines.
+/// Returns the last few error lines of the log file `path`, ignoring everything before byte `from`. If there are no
+/// error lines, returns the last few lines of any kind.
 ///
-/// Empty if the log cannot be read, because the lines only add detail to another error.
+/// Returns an empty list if the file cannot be read, because the lines only add detail to another error.
 pub fn last_errors(path: &Path, from: u64) -> Vec<String> {
     let text = tail(path, from).unwrap_or_default();
     let lines: Vec<&str> = text

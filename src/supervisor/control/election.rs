@@ -133,10 +133,10 @@ impl ElectionMeasurement {
         }
     }
 
-    /// Waits for a new leader after an action such as a kill, and returns it with the time since `began`. Gives up
-    /// `limit` after `began` at the latest.
+    /// Waits for a new leader after a fault such as a kill, and returns it with the time since `began`. If none is
+    /// elected by `began + limit`, the result has a warning and no leader.
     ///
-    /// If no election is expected, returns at once. The result then names the old leader, unless the action affected
+    /// Returns at once if the fault needs no election. The result then names the old leader, unless the fault affected
     /// that node.
     pub async fn watch(
         self,

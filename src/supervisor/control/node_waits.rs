@@ -37,7 +37,9 @@ pub async fn wait_started(
 }
 
 /// Waits until `holds` is true for all of `nodes`. Fails after the timeout `within`, or if the supervisor's event loop
-/// has ended. `what` describes the condition at the end of the timeout message, as in "waited 3s for node-1 to pause".
+/// has ended.
+///
+/// `what` names the awaited condition in the timeout message, such as "waited 3s for node-1 to pause".
 pub async fn wait(
     context: &mut ControlContext,
     nodes: &[NodeId],

@@ -52,9 +52,10 @@ pub struct ControlSocket {
 }
 
 impl ControlSocket {
-    /// Binds the socket, and stores its path in the cluster's directory. The caller holds the cluster's lock,
-    /// so an existing file belongs to a supervisor that has exited. Fails if no runtime directory is usable,
-    /// or the bind or the write fails.
+    /// Binds the Unix socket on which the supervisor receives commands, and stores its path in `dir`. The caller must
+    /// hold the cluster's lock, because an existing socket file is treated as stale.
+    ///
+    /// Fails if there is no usable directory for the socket, or on an I/O error.
     pub fn bind(
         user_dirs: &UserDirs,
         name: &ClusterName,
@@ -98,8 +99,8 @@ impl ControlSocket {
         }
     }
 
-    /// Serves requests on the supervisor's control socket until this future is dropped. Accepts connections only once
-    /// the cluster is prepared and its status lists the nodes.
+    /// Serves requests on the supervisor's control socket until this future is dropped. Waits until the cluster's
+    /// status lists its nodes before it accepts connections. A failed `accept` is retried after a pause.
     pub async fn serve(mut self, mut context: ControlContext) {
         let has_nodes = |status: &Arc<ClusterStatus>| !status.nodes.is_empty();
         if context.status.wait_for(has_nodes).await.is_err() {

@@ -25,7 +25,8 @@ pub struct NodePoller {
 }
 
 impl NodePoller {
-    /// Polls the node's readiness, brokers and leader, and sends an event for each change, until the task is aborted.
+    /// Polls an external broker until the task is aborted. Sends an event whenever its readiness, its list of brokers
+    /// or its metadata leader changes. A broker that does not respond is reported as not ready.
     pub async fn run(self, events: mpsc::Sender<impl From<ProcessEvent>>) {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -473,8 +473,8 @@ pub struct FaultGuard {
 }
 
 impl FaultGuard {
-    /// Consumes the guard and leaves the injected faults active; dropping it would revert them. Fails if the supervisor
-    /// does not respond.
+    /// Keeps the injected faults active after this guard is gone. Without this call, dropping the guard ends them.
+    /// Fails if the supervisor does not respond.
     pub async fn release(mut self) -> Result<(), ControlError> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let connection = &mut self.connection;

@@ -75,7 +75,8 @@ impl SupervisorProcess {
         None
     }
 
-    /// Why the supervisor exited before it reported that the cluster is ready or has failed.
+    /// Waits for the supervisor process to exit, and returns an error that says how it ended. Call this if the
+    /// supervisor's events end before it has reported the result of startup.
     pub async fn exit_error(&mut self) -> ControlError {
         let status = self.child.wait().await;
         if let Some(exit) = status.as_ref().ok().copied().and_then(killed) {
@@ -120,8 +121,10 @@ impl SupervisorProcess {
             .map(drop)
     }
 
-    /// Stops the cluster and waits for the supervisor to exit. If `hurry` returns, the remaining nodes are
-    /// killed, as with a second Ctrl-C. Fails after [`EXIT_TIMEOUT`], or if the signal or the wait fails.
+    /// Stops the cluster gracefully and waits for the supervisor to exit. If `hurry` completes first, such as on a
+    /// second Ctrl-C, the remaining nodes are killed. The result says which of the two happened.
+    ///
+    /// Fails if the supervisor does not exit within [`EXIT_TIMEOUT`], or cannot be signaled or waited for.
     pub async fn stop_or_kill(
         mut self,
         mut hurry: impl AsyncFnMut(),
@@ -200,8 +203,8 @@ pub async fn write_events(mut events: broadcast::Receiver<ClusterEvent>) {
     }
 }
 
-/// Waits until the process that launched this supervisor has exited without detaching from it. That is the case if
-/// stdin closes before the line `detach` arrives.
+/// Waits until stdin closes, which means that the process that launched this supervisor is gone. Never returns if that
+/// process first sends the line `detach` to leave the cluster running.
 pub async fn launcher_gone() {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {

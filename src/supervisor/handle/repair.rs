@@ -28,7 +28,8 @@ pub struct StuckGroup {
     pub best_copy: Option<(NodeId, i64)>,
 }
 
-/// Asks the running nodes which Raft groups cannot elect a leader, and returns those groups.
+/// Returns the Raft groups that cannot elect a leader, as reported by the running nodes. Skips nodes that are paused or
+/// do not respond.
 pub async fn stuck_groups(status: &ClusterStatus) -> Vec<StuckGroup> {
     let answers = node_statuses(status).await;
     let mut groups: BTreeMap<&str, StuckGroup> = BTreeMap::new();

@@ -14,8 +14,11 @@ use signal_hook::iterator::Signals;
 
 use super::user_command::has_terminal;
 
-/// Runs this process's command line in a child. Forwards signals to it and reaps all processes, as
-/// `tini` does. Returns the child's exit code, or 128 + its signal. Fails only before the child runs.
+/// Acts as a container's init process (PID 1), as `tini` does. Starts this program again as a child with the same
+/// arguments, forwards signals to it, and reaps orphaned processes.
+///
+/// Returns the child's exit code, or 128 plus the signal that killed it. Fails if the signal handlers cannot be
+/// installed or the child cannot be started.
 pub fn run_as_init() -> io::Result<u8> {
     let mut signals = Signals::new([SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM])?;
     let mut command = Command::new(std::env::current_exe()?);

@@ -216,7 +216,8 @@ impl ExitWatcher {
         self.0.wait().await.map(drop)
     }
 
-    /// Cancels the cleanup script that would otherwise run when this watcher is dropped or this process exits.
+    /// Makes the watcher's shell exit without running its cleanup script. The script would otherwise run when this
+    /// watcher is dropped or this process exits. Does nothing if the shell was already killed.
     pub async fn cancel(mut self) {
         if let Some(stdin) = &mut self.0.stdin {
             // This fails only if the shell was killed.
@@ -284,7 +285,8 @@ impl NodeProcess {
         self.stdin = None;
     }
 
-    /// Waits until the node has exited. It can be called again after a cancellation.
+    /// Waits until the node's process has exited, and returns how it ended. Returns `ProcessExit::Unknown` if the
+    /// operating system cannot report that. It is safe to cancel this call and repeat it.
     pub async fn wait(&mut self) -> ProcessExit {
         let exit = self.child.wait().await;
         // The id of a process group is not reused while the group has members. After the grace period the

@@ -20,8 +20,8 @@ impl RelayRuntime {
         Ok(Self(Some(runtime)))
     }
 
-    /// Waits until the relay thread has finished its current work. After that, each relay checks
-    /// the new faults before it moves more bytes.
+    /// Blocks until a preceding change to the network faults is in effect, so that no relay forwards more bytes under
+    /// the old faults. Returns at once if the relay thread has ended.
     pub fn wait_until_applied(&self) {
         let (done, applied) = std::sync::mpsc::channel();
         // The channel fails only if the relay thread has ended. Then there is nothing to wait for.

@@ -132,9 +132,10 @@ pub struct Progress {
 pub type ObservedStates<'a> = BTreeMap<NodeId, &'a ObservedState>;
 
 impl StartConditions {
-    /// Computes the conditions under which a starting cluster of `nodes` nodes counts as ready. `wait` selects how many
-    /// nodes must be ready. Each must be connected to a majority, or to every peer if this is the first start and all
-    /// nodes are awaited.
+    /// Computes when a starting cluster of `nodes` nodes counts as ready. `wait` selects how many nodes must be ready.
+    ///
+    /// Each of those nodes must reach a majority of the cluster. If `wait` selects all nodes and this is the cluster's
+    /// first start, each must reach every peer.
     pub fn new(nodes: usize, wait: AwaitedNodes, start_kind: StartKind) -> Self {
         let majority = nodes / 2 + 1;
         let required = wait.required(nodes);

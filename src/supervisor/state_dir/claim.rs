@@ -46,8 +46,10 @@ impl ClaimedDir {
         &self.dir
     }
 
-    /// Saves the cluster's id, so that later commands notice if the cluster's symlink leads to a different cluster's
-    /// data. Call this after the cluster's configuration was first saved. Fails if the id file cannot be written.
+    /// Saves the cluster's id. Later commands find the cluster's directory through a symlink, and use the id to check
+    /// that it still holds the same cluster.
+    ///
+    /// Call this after the cluster's configuration was first saved. Fails if the id file cannot be written.
     pub fn store_id(&self) -> Result<(), DirectoryError> {
         link::store_id(&self.entry)
     }
@@ -101,8 +103,8 @@ impl ClaimedDir {
         Ok(())
     }
 
-    /// Removes the cluster's directory like [`Self::wipe`], and also removes a non-empty supervisor log. Fails if the
-    /// directory lacks the file that marks it as a cluster directory, or if a file cannot be emptied or removed.
+    /// Deletes the cluster's directory and its supervisor's log. Fails if a file cannot be emptied or removed, or if
+    /// the directory is not marked as created by this tool.
     pub fn wipe_with_log(self) -> Result<(), DirectoryError> {
         if self.log.exists() {
             super::create_file(&self.log).map_err(io_error("empty", &self.log))?;
@@ -167,9 +169,11 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Locks the directory of the cluster `name`, and first creates it at `home` if needed. Returns `Busy` if another
-/// process holds the lock. Fails if `home` names a directory but the cluster is stored elsewhere, or if the directory
-/// holds unrelated files or cannot be written.
+/// Locks the directory of the cluster `name`. Creates it at `home` if it does not exist. Returns `Busy` if another
+/// process holds the lock.
+///
+/// Fails if the directory holds unrelated files or cannot be written. Also fails if `home` is an explicit path and the
+/// cluster already exists at another one.
 pub fn claim(
     user_dirs: &UserDirs,
     name: &ClusterName,

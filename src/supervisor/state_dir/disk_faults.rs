@@ -84,7 +84,8 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
     fs::rename(&new, path)
 }
 
-/// Whether a data directory has a non-empty file of every [`FileClass`]. Fails if it cannot be listed.
+/// Whether the data directory `dir` has a non-empty file of every kind: segment, segment index, snapshot, checkpoint
+/// and write-ahead log. Fails if `dir` cannot be listed.
 pub fn has_all_classes(dir: &Path) -> io::Result<bool> {
     let files = files(dir)?;
     let found = |class: FileClass| {

@@ -20,10 +20,11 @@ pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     store_id(link)
 }
 
-/// Saves a cluster's id in a file beside `entry`, the symlink to its directory. The id reveals whether another cluster
-/// later reuses that directory.
+/// Saves a cluster's id, so that later commands can detect that another cluster has reused its directory. `entry` is
+/// the symlink to that directory, and the id goes into a file beside it.
 ///
-/// Removes the file instead if `entry` is not a symlink to a persistent cluster. Fails if the file cannot be updated.
+/// Removes the id file if the cluster is missing or ephemeral, or if `entry` is not a symlink. Fails if the file cannot
+/// be written or removed.
 pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
     let spec = spec_in(entry).filter(|spec| entry.is_symlink() && !spec.ephemeral);
     let Some(id) = spec.map(|spec| spec.id.to_string()) else {
@@ -44,8 +45,8 @@ pub fn is_stale(entry: &Path) -> bool {
     entry.is_symlink() && (!entry.exists() || has_other_name())
 }
 
-/// Returns whether the symlink `entry` now leads to a different cluster, for example after a backup was restored.
-/// Compares the cluster's id with the id saved for the link. Only the `up` command accepts such a cluster.
+/// Whether the symlink `entry` now leads to a different cluster than the one it was created for. That can happen when a
+/// backup is restored. Compares the cluster ids, and returns false if either cannot be read.
 pub fn has_other_id(entry: &Path) -> bool {
     let stored = stored_id(entry).filter(|_| entry.is_symlink());
     stored.is_some_and(|id| spec_in(entry).is_some_and(|spec| spec.id.to_string() != id))

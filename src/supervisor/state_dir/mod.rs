@@ -159,7 +159,7 @@ impl ClusterDir {
         self.path.join(MARKER).is_file()
     }
 
-    /// Whether a running supervisor holds the lock.
+    /// Whether a running supervisor has locked this cluster directory.
     pub fn is_locked(&self) -> bool {
         claim::is_locked(&self.path)
     }
@@ -299,8 +299,8 @@ impl ClusterDir {
         write_atomic(&copy, text.as_bytes()).map_err(io_error("write", &copy))
     }
 
-    /// Creates the directory of a node and writes its spec file, without a sync because each start writes it
-    /// again. Fails on a serialization or I/O error.
+    /// Creates a node's data directory and writes `spec`, the configuration that the node reads at startup. Fails on a
+    /// serialization or I/O error. The file is not synced, because each start rewrites it.
     pub fn write_node_spec(
         &self,
         node: NodeId,

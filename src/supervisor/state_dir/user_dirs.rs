@@ -113,8 +113,8 @@ fn shared_root() -> PathBuf {
     UserDirs::private_in(Path::new("/tmp"))
 }
 
-/// Creates a directory that only this user can access, or checks that an existing one is private and can be
-/// written. Fails if it is not, or cannot be created.
+/// Creates the directory `path` if it is missing, with access for this user only. Fails if the directory cannot be
+/// created, is not private to this user, or is not writable.
 pub fn ensure_private(path: &Path) -> Result<(), UserDirError> {
     let unusable = |source| UserDirError::Io {
         path: path.to_owned(),

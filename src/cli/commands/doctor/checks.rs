@@ -94,9 +94,9 @@ pub enum PortPlanOwner<'a> {
     Running(&'a ClusterName),
 }
 
-/// Checks whether this machine can run a cluster on the ports in `plan`, which must not be empty. Returns the findings
-/// of all checks, passed or not. `of` says which cluster the plan belongs to; the ports of a running cluster are not
-/// tested.
+/// Checks whether this machine can run a cluster, and returns the result of every check. `plan` lists the cluster's
+/// ports and must not be empty. `of` says whether the cluster is new, stopped or running. The ports of a running
+/// cluster are not tested.
 pub fn examine(user_dirs: &UserDirs, plan: &PortPlan, of: PortPlanOwner<'_>) -> Vec<Finding> {
     let mut findings = vec![open_files(plan.0.len()), ipv6(), sockets(user_dirs)];
     match of {
@@ -126,8 +126,8 @@ fn containers() -> Finding {
     Finding::good("containers", text)
 }
 
-/// Checks all running clusters of this user. Reports nodes that exited unexpectedly, partitions without a leader,
-/// and operations that keep being retried.
+/// Checks all running clusters of this user. Reports nodes that exited unexpectedly, partitions without a leader, and
+/// operations that keep being retried. If a cluster's status cannot be read, reports that the check could not be done.
 pub async fn outages(user_dirs: &UserDirs) -> Vec<Finding> {
     let mut findings = Vec::new();
     // If the clusters cannot be listed, the check for leftovers reports the error.

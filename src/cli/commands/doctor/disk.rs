@@ -23,8 +23,8 @@ const SYNCS: usize = 21;
 /// The data that is written before each sync.
 const BLOCK: [u8; 4096] = [0; 4096];
 
-/// Checks free space and fsync on the disks of these directories, each disk once. If a directory does not exist
-/// yet, its nearest existing parent is checked.
+/// Checks free space and fsync once for each disk that holds one of `directories`. Returns the results, including I/O
+/// errors, as findings for the `doctor` command. If a directory does not exist yet, checks its nearest existing parent.
 pub fn examine(directories: &[PathBuf]) -> Vec<Finding> {
     let (mut seen, mut findings) = (BTreeSet::new(), Vec::new());
     for place in directories.iter().map(|directory| existing(directory)) {

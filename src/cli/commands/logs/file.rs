@@ -52,7 +52,8 @@ impl LogFile {
         log
     }
 
-    /// Complete lines added since the last call; none if there is no log.
+    /// Returns the complete lines that were added to the log file since the last call. Returns no lines if the file is
+    /// missing or unreadable.
     pub fn read(&mut self) -> Vec<Line> {
         let bytes = self.added().unwrap_or_default();
         let Some(end) = bytes.iter().rposition(|byte| *byte == b'\n') else {

@@ -85,7 +85,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     })
 }
 
-/// Returns the lines added to the log `files` since they were last read, sorted by timestamp.
+/// Returns the lines added to the log `files` since they were last read, sorted by timestamp. Skips files that are
+/// missing or unreadable.
 pub fn read_all<'a>(files: impl IntoIterator<Item = &'a mut LogFile>) -> Vec<Line> {
     let mut lines: Vec<Line> = files.into_iter().flat_map(LogFile::read).collect();
     lines.sort_by(|one, other| one.time().cmp(other.time()));

@@ -43,7 +43,8 @@ impl Histogram {
         (same && first >= 0.0 && left.counts().iter().all(|count| *count >= 0.0)).then_some(left)
     }
 
-    /// The number of values in each bucket, excluding the lower buckets.
+    /// Returns the number of values in each bucket. Unlike the counts that Prometheus reports, these are not
+    /// cumulative.
     pub fn counts(&self) -> Vec<f64> {
         let before = std::iter::once(0.0).chain(self.cumulated.iter().map(|(_, count)| *count));
         let pairs = self.cumulated.iter().zip(before);

@@ -23,8 +23,8 @@ pub struct NodeDigest {
     pub figures: Result<NodeFigures, String>,
 }
 
-/// Scrapes the nodes' metrics for the duration `over`, and returns a summary for each node. A node that does
-/// not respond adds at most [`ANSWER_TIMEOUT`] to that time.
+/// Scrapes the nodes' metrics repeatedly for the duration `over`, and returns a summary for each node. If a node's last
+/// scrape fails or times out, its summary holds the error.
 pub async fn watch(nodes: &[(NodeId, NodePorts)], over: Duration) -> Vec<NodeDigest> {
     let began = Instant::now();
     join_all(nodes.iter().map(|node| watch_one(*node, began, over))).await

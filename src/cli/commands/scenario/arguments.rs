@@ -33,7 +33,8 @@ pub enum SizeChoice {
 }
 
 impl SizeChoice {
-    /// Returns `plan` with small records and segments for `Small`, and unchanged otherwise.
+    /// If this choice is `Small`, makes the scenario run in `plan` use small records and small log segments. Otherwise
+    /// returns `plan` unchanged.
     pub fn apply(self, mut plan: RunPlan) -> RunPlan {
         if self == Self::Small {
             plan.size = SMALL_SIZE as usize;

@@ -56,8 +56,8 @@ pub async fn drive(
     Ok(results.conclude(printer))
 }
 
-/// Runs one scenario with a progress line. Returns its result, and whether a signal such as Ctrl-C interrupted it.
-/// Fails if the run ends without a report.
+/// Runs one scenario, and shows its progress in `bar` under `title`. Returns the result, and whether a signal such as
+/// Ctrl-C interrupted the run. Fails if the run cannot be set up or recorded.
 pub async fn run_with_progress(
     (plan, scenario): (&RunPlan, Scenario),
     title: &str,

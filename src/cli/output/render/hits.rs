@@ -100,7 +100,8 @@ struct Data<'a> {
 }
 
 impl SearchResponse {
-    /// The `data` field of `search --json`.
+    /// Returns the hits and statistics of this search as JSON. `search --json` prints them as its `data` field, which
+    /// also repeats `topic` and `query`.
     pub fn data(&self, topic: &str, query: Option<&str>) -> Box<RawValue> {
         to_raw(&Data {
             hits: &self.hits.hits,

@@ -81,8 +81,8 @@ impl Style {
         }
     }
 
-    /// Detects the style for the stream `term`. With `Auto`, color depends on the environment first, then on
-    /// whether `term` is a terminal.
+    /// Chooses the output style for the stream `term`. If `choice` is `Auto`, environment variables such as `NO_COLOR`
+    /// decide whether to use color. Without them, color is used only on a terminal.
     pub fn of(choice: ColorChoice, term: &Term) -> Self {
         let terminal = term.is_term();
         let choice = match choice {

@@ -67,7 +67,8 @@ impl PartitionQueue {
         Self::new(Numbering::Without)
     }
 
-    /// An empty queue whose batches get this producer id and sequence numbers, for an idempotent producer.
+    /// Creates an empty queue for an idempotent producer. Its batches get sequence numbers, and the producer id and
+    /// epoch in `identity`.
     pub fn numbered(identity: ProducerIdentity) -> Self {
         Self::new(Numbering::Of(identity))
     }
@@ -176,15 +177,18 @@ impl PartitionQueue {
         self.draining = true;
     }
 
-    /// Removes and returns the sealed batches that wait to be sent. An idempotent producer then needs a new producer
-    /// id. Batches in flight stay in the queue, but are not retried.
+    /// Abandons the finished batches that are waiting to be sent, and returns them. Batches in flight stay in the
+    /// queue, but are not retried.
+    ///
+    /// An idempotent producer then needs a new producer id, because its sequence numbers may have a gap.
     pub fn give_up(&mut self) -> VecDeque<SealedBatch> {
         self.spent = matches!(self.numbering, Numbering::Of(_));
         std::mem::take(&mut self.ready)
     }
 
-    /// Expires the queue: removes and returns all batches if the oldest record was due to be sent at or before
-    /// `due_at`. Removes nothing while a batch is in flight.
+    /// Gives up on all queued batches if the oldest record has waited too long, and returns them. `due_at` is the
+    /// cutoff: a record has waited too long if it should have been sent by then. Removes nothing while a batch is in
+    /// flight.
     pub fn expire(&mut self, due_at: Instant) -> VecDeque<SealedBatch> {
         let oldest = self.ready.front().map(|batch| batch.due_at);
         let expired = oldest
@@ -202,14 +206,16 @@ impl PartitionQueue {
         self.give_up()
     }
 
-    /// Returns whether this partition needs a new producer id before it can send again, because [`Self::give_up`]
-    /// abandoned batches that already had sequence numbers.
+    /// Whether this partition needs a new producer id before it can send again. That happens when [`Self::give_up`]
+    /// abandons batches, which can leave a gap in the sequence numbers.
     pub fn is_spent(&self) -> bool {
         self.spent
     }
 
-    /// Whether the queue needs a new producer id before it can send. Has a side effect: if [`Self::give_up`] has made
-    /// the old id unusable, discards that id once no batch is in flight.
+    /// Whether the queue needs a new producer id before it can send.
+    ///
+    /// Abandoning batches with [`Self::give_up`] can make the old id unusable. This call discards such an id once no
+    /// batch is in flight.
     pub fn wants_identity(&mut self) -> bool {
         if self.spent && self.in_flight.is_empty() {
             self.spent = false;
@@ -230,10 +236,10 @@ impl PartitionQueue {
         self.next_sequence = 0;
     }
 
-    /// Marks the leader as unknown after a failed request to `broker`. Does nothing if `broker` is not the leader.
+    /// Forgets the partition's leader after a failed request to `broker`. Does nothing if `broker` is not the leader.
     ///
-    /// After a timeout, pass a deadline as `silent`. Until then, the queue ignores metadata that names the same leader
-    /// and epoch.
+    /// If the request timed out, set `silent` to the time until which to avoid that leader. Until then, the queue
+    /// ignores metadata that names the same leader and epoch.
     pub fn lose_leader(&mut self, broker: NodeId, silent: Option<Instant>) {
         if let Route::Known(leader) = self.route
             && leader.node == broker

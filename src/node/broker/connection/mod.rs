@@ -88,7 +88,8 @@ pub struct ConnectionContext<S> {
     pub shutdown: CancellationToken,
 }
 
-/// Serves one client until it disconnects, misses a deadline, or the node shuts down.
+/// Serves the requests of one Kafka client until the connection ends. Returns why it ended, such as a disconnect, a
+/// timeout or the node's shutdown.
 pub async fn run<S: FrameHandler>(
     stream: &mut TcpStream,
     client: SocketAddr,

@@ -24,7 +24,8 @@ use crate::node::metadata::MetadataImage;
 /// The first version in which a client can forbid changes of the replication factor.
 const FACTOR_CHECK: i16 = 1;
 
-/// Handles AlterPartitionReassignments: starts or cancels replica moves, without waiting for them to finish.
+/// Handles AlterPartitionReassignments (KIP-455): starts or cancels replica moves, without waiting for them to finish.
+/// Failures are reported as an error code per partition.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -19,8 +19,8 @@ const FEATURES_FROM_ZERO: i16 = 4;
 const TRANSACTIONS: &str = "transaction.version";
 const TRANSACTIONS_LEVEL: i16 = 2;
 
-/// Lists the supported APIs. Returns `InvalidRequest` if the client's software name or version is
-/// invalid.
+/// Handles ApiVersions: lists the supported APIs and their versions. Responds with `InvalidRequest` if the client's
+/// software name or version (KIP-511) is malformed.
 pub fn handle(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let names = [
         &request.client_software_name,
@@ -56,8 +56,8 @@ fn with_features(version: i16, response: ApiVersionsResponse) -> ApiVersionsResp
     response.with_supported_features(vec![supported])
 }
 
-/// Response to an unsupported version of ApiVersions, encoded as version 0. It contains the
-/// supported versions of ApiVersions, so that the client can retry with one of them.
+/// Builds the error response to an ApiVersions request whose version this broker does not support. The response lists
+/// the versions with which the client can retry (KIP-511). It must be encoded as version 0.
 pub fn unsupported_version() -> ApiVersionsResponse {
     let own = SUPPORTED_APIS
         .iter()

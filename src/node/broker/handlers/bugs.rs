@@ -102,11 +102,11 @@ fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition
     led.max_by_key(|other| other.topic() == requested.topic())
 }
 
-/// Whether a deliberately injected bug makes this fetch return no records.
+/// Whether a deliberately planted bug makes this fetch return no records.
 ///
-/// The bug `passive-followers` affects every fetch that a follower serves. The bug `consumers-starve` affects fetches
-/// that a leader serves in epoch 2 or later. It spares those with `min_bytes` of at most 1, so that a scenario can
-/// still verify the logs at its end.
+/// With the bug `passive-followers`, followers never return records. With `consumers-starve`, leaders return none from
+/// leader epoch 2 on, but only if `min_bytes` is above 1. That condition lets a scenario still read the logs for its
+/// final checks.
 pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
     match serving {
         ServingRole::Leader { epoch } => {

@@ -134,8 +134,8 @@ const DELETE: i32 = 1 << 6;
 const CLUSTER_ACTION: i32 = 1 << 9;
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
-/// The bit field of authorized cluster operations (KIP-430): all, because there is no authorizer. `i32::MIN` if the
-/// client has not `requested` them.
+/// Returns the bit field of the cluster operations that a client may perform (KIP-430). All are allowed, because this
+/// broker has no authorizer. Returns `i32::MIN` if the client has not `requested` the field.
 pub fn cluster_operations(requested: bool) -> i32 {
     if requested {
         COMMON | CLUSTER_ACTION | IDEMPOTENT_WRITE

@@ -19,8 +19,9 @@ pub struct ConfirmedLeaders<'a> {
 }
 
 impl<'a> ConfirmedLeaders<'a> {
-    /// Returns the `requested` partitions for which a majority confirms that this node still leads. Asks for all of
-    /// them at once, so that a request needs one round trip.
+    /// Returns the `requested` partitions that this node still leads, as confirmed by a majority of their replicas. A
+    /// partition is left out if it is unknown or its confirmation fails. All are checked concurrently, in one round
+    /// trip.
     pub async fn confirm(cluster: &'a Cluster, requested: Vec<PartitionName<'a>>) -> Self {
         let mut confirmed = BTreeMap::new();
         for name in requested {

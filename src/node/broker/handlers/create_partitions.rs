@@ -18,7 +18,8 @@ use crate::model::{NodeId, NodeSpec};
 use crate::node::cluster::{ApiError, CreateMode, NewPartitions, too_many_partitions};
 use crate::node::metadata::{MetadataImage, TopicImage};
 
-/// Adds partitions to the topics whose request is valid. Each topic has its own result.
+/// Responds to CreatePartitions (KIP-195): raises the partition count of each requested topic. A topic that cannot be
+/// changed gets its own error code in the response.
 pub async fn handle(
     cx: &HandlerContext,
     request: &CreatePartitionsRequest,

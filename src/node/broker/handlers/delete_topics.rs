@@ -26,7 +26,8 @@ struct RequestedTopic {
     id: Uuid,
 }
 
-/// Deletes the topics that exist. Each topic has its own result.
+/// Deletes the topics that a DeleteTopics request names. The response has an error code for each topic that is unknown
+/// or could not be deleted. If the metadata leader is unreachable, all topics get `RequestTimedOut`.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

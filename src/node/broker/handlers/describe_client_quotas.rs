@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::DescribeClientQuotasResponse;
 
-/// Handles DescribeClientQuotas: always succeeds and lists no quotas.
+/// Handles DescribeClientQuotas (KIP-546): always succeeds and lists no quotas.
 pub fn handle() -> DescribeClientQuotasResponse {
     DescribeClientQuotasResponse::default().with_error_message(None)
 }

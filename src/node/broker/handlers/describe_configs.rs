@@ -134,8 +134,8 @@ fn broker(
     Ok(entries.chain(form.own(view, node)).collect())
 }
 
-/// Finds a broker by its name in requests. An empty name stands for all brokers. Fails with
-/// `InvalidRequest` if the name is not a broker id of this cluster.
+/// Parses the resource name in a broker config request, such as `"2"`, into a node id. An empty name means the
+/// cluster-wide default and returns `ALL_BROKERS`. Fails with `InvalidRequest` if the cluster has no such broker.
 pub fn find_broker(spec: &NodeSpec, name: &str) -> Result<NodeId, ApiError> {
     if name.is_empty() {
         return Ok(ALL_BROKERS);

@@ -13,7 +13,8 @@ use super::{HandlerContext, text};
 /// The topic, the partition, and the size of its log in bytes.
 type ReplicaSize<'a> = (&'a str, i32, i64);
 
-/// Handles DescribeLogDirs: returns this node's data directory, its disk space and the requested replicas' sizes.
+/// Responds to DescribeLogDirs (KIP-113) with this node's data directory, its disk space and the sizes of the requested
+/// replicas. Reports the disk space as -1 if it cannot be read.
 pub async fn handle(
     cx: &HandlerContext,
     request: &DescribeLogDirsRequest,

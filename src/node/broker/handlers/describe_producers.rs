@@ -10,7 +10,8 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use super::HandlerContext;
 use crate::node::partition;
 
-/// Handles DescribeProducers: returns the active producers of partitions that have a replica on this node.
+/// Responds to DescribeProducers (KIP-664) with the active producers of each requested partition. A partition without a
+/// replica on this node gets an error code.
 pub fn handle(
     cx: &HandlerContext,
     request: &DescribeProducersRequest,

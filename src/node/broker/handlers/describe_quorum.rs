@@ -16,7 +16,8 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The first version with the addresses of the voters.
 const ADDRESSES: i16 = 2;
 
-/// Handles DescribeQuorum: returns the Raft state of the metadata group, as its leader reports it.
+/// Handles DescribeQuorum (KIP-595): returns the state of the metadata Raft group, as its leader reports it. The
+/// response has an error code if no leader responds, or if the request is not for the metadata partition.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

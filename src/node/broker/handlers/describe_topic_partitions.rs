@@ -21,7 +21,8 @@ use crate::protocol::topic::valid_name;
 /// `max.request.partition.size.limit`.
 const MAX_PARTITIONS: i32 = 2000;
 
-/// Handles DescribeTopicPartitions: returns one page of topics with their partitions, sorted by name.
+/// Handles DescribeTopicPartitions (KIP-966): returns one page of topics with their partitions, sorted by name. The
+/// response may be stale if this node cannot reach a majority.
 pub async fn handle(
     cx: &HandlerContext,
     request: &DescribeTopicPartitionsRequest,

@@ -25,7 +25,8 @@ const MAX_AT_ONCE: usize = 16;
 type Requested = (TopicName, i32);
 type Answer = Result<(), ApiError>;
 
-/// Handles ElectLeaders: returns partitions to their preferred leaders. Never holds an unclean election.
+/// Handles ElectLeaders (KIP-183, KIP-460): moves the leadership of partitions to their preferred replicas. Failures
+/// are reported as an error code per partition. A request for an unclean election always gets an error code.
 pub async fn handle(cx: &HandlerContext, request: &ElectLeadersRequest) -> ElectLeadersResponse {
     // Another node may have just created a topic. Without a majority, local state is the best
     // available answer.

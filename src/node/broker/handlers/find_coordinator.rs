@@ -11,8 +11,9 @@ use crate::node::transactions::TransactionCoordinators;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// Returns the coordinator of each consumer group id or transactional id in a FindCoordinator request. Creates the
-/// coordinators' internal topic if it is missing.
+/// Handles FindCoordinator: returns the coordinator, or an error code, for each consumer group id or transactional id.
+/// A request can name several ids (KIP-699). Creates `__consumer_offsets` or `__transaction_state` if it is needed and
+/// missing.
 pub async fn handle(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,

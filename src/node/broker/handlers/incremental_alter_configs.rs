@@ -20,7 +20,8 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// Handles IncrementalAlterConfigs: changes single configs of topics or brokers. Each resource has its own result.
+/// Handles IncrementalAlterConfigs (KIP-339): changes the named configs of topics or brokers, and keeps their other
+/// configs. Failures are reported as an error code per topic or broker.
 pub async fn handle(
     cx: &HandlerContext,
     request: &IncrementalAlterConfigsRequest,

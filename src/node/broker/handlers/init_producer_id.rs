@@ -8,8 +8,8 @@ use super::HandlerContext;
 use crate::node::planted_bugs;
 use crate::node::transactions::Producer;
 
-/// Responds to InitProducerId with a producer id that was never used. A known transactional producer gets its next
-/// epoch instead.
+/// Responds to InitProducerId (KIP-98) with an unused producer id. If the request has a known transactional id, its
+/// producer gets the next epoch instead. A failure becomes the response's error code.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

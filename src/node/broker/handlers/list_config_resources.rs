@@ -14,8 +14,8 @@ use super::{HandlerContext, text};
 const WITHOUT_CONFIGS: [i8; 3] = [8, CLIENT_METRICS, 32];
 const CLIENT_METRICS: i8 = 16;
 
-/// Handles ListConfigResources: lists the topics and brokers. Catches up with the committed metadata first; if that
-/// fails, the response may be stale.
+/// Lists the topics and brokers as config resources (ListConfigResources, KIP-1142). Catches up with the committed
+/// metadata first; if that fails, the response may be stale.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -50,10 +50,11 @@ impl OffsetQuery {
     }
 }
 
-/// Handles ListOffsets: looks up offsets in the partitions that this node leads, as confirmed by a majority.
+/// Handles ListOffsets: looks up the requested offset of each partition, such as the earliest or latest. A partition
+/// gets an error code unless a majority confirms that this node leads it.
 ///
-/// The replica id is ignored. In Apache Kafka, replicas may see offsets beyond the high watermark, but here only
-/// clients send this request. (kafka-python consumers send 0 instead of -1.)
+/// The request's replica id is ignored, because only clients send ListOffsets here. Otherwise kafka-python consumers,
+/// which send 0 instead of -1, would count as replicas and see offsets beyond the high watermark.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

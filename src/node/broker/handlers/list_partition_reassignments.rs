@@ -13,7 +13,8 @@ use super::{HandlerContext, text};
 use crate::model::NodeId;
 use crate::node::metadata::{MetadataImage, PartitionImage, TopicImage};
 
-/// Handles ListPartitionReassignments: lists the replica moves in progress.
+/// Handles ListPartitionReassignments (KIP-455): lists the replica moves in progress. If this node cannot reach a
+/// majority, it responds from its local metadata, which may be stale.
 pub async fn handle(
     cx: &HandlerContext,
     request: &ListPartitionReassignmentsRequest,

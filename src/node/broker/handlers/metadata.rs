@@ -36,7 +36,8 @@ const NULL_NAMES: i16 = 12;
 /// The results for topics that had to be created, by name.
 type Created = BTreeMap<String, Result<Arc<TopicImage>, ResponseError>>;
 
-/// Handles Metadata: auto-creates missing topics if allowed, then returns brokers and topics as this node knows them.
+/// Handles Metadata: returns the brokers and topics that this node knows. First auto-creates missing topics, if that is
+/// allowed. A topic that is still missing gets an error code.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

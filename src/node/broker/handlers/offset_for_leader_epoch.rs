@@ -16,7 +16,9 @@ use super::confirmed_leaders::ConfirmedLeaders;
 /// entry.
 const UNKNOWN: (i32, i64) = (-1, -1);
 
-/// Handles OffsetForLeaderEpoch: returns where the requested epochs end, for the partitions that this node leads.
+/// Handles OffsetForLeaderEpoch (KIP-101, KIP-320): returns the end offset of each requested leader epoch, so that
+/// clients can detect log truncation. A partition gets an error code if this node is not its leader, or if the client's
+/// current leader epoch is wrong.
 pub async fn handle(
     cx: &HandlerContext,
     request: &OffsetForLeaderEpochRequest,

@@ -11,7 +11,8 @@ use uuid::Uuid;
 /// How long a client waits before it asks again. The default of Kafka's `interval.ms`.
 const PUSH_INTERVAL_MS: i32 = 300_000;
 
-/// Handles GetTelemetrySubscriptions (KIP-714). Assigns an instance id to a client that has none.
+/// Responds to GetTelemetrySubscriptions (KIP-714) with an empty subscription, which requests no metrics from the
+/// client. Assigns a client instance id if the client has none.
 pub fn subscriptions(
     request: &GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {

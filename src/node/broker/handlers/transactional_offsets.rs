@@ -19,8 +19,8 @@ const ADDS_PARTITION: i16 = 5;
 /// The first version of TxnOffsetCommit whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 4;
 
-/// Handles AddOffsetsToTxn: lets the producer commit a consumer group's offsets in its transaction. To do so, adds the
-/// group's partition of `__consumer_offsets` to the transaction.
+/// Handles AddOffsetsToTxn (KIP-98): lets the producer commit a consumer group's offsets in its transaction. To do so,
+/// adds the group's partition of `__consumer_offsets` to the transaction. A failure becomes the response's error code.
 pub async fn add(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,
@@ -40,8 +40,11 @@ pub async fn add(
     AddOffsetsToTxnResponse::default().with_error_code(error.map_or(0, |error| error.code()))
 }
 
-/// Handles TxnOffsetCommit: checks with the transaction coordinator, then stores offsets that take effect when the
-/// transaction commits.
+/// Stores consumer offsets that take effect when the producer's transaction commits (TxnOffsetCommit). Failures become
+/// error codes in the response.
+///
+/// The transaction coordinator first verifies that the consumer group's `__consumer_offsets` partition is in the
+/// transaction. From version 5 on, it adds the partition instead (KIP-890).
 pub async fn commit(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,

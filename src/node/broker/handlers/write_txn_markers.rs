@@ -19,7 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 type MarkerResult = Result<(), ResponseError>;
 
-/// Handles WriteTxnMarkers: writes all commit and abort markers concurrently. Each partition has its own result.
+/// Handles WriteTxnMarkers (KIP-98): ends transactions by writing commit or abort markers to the requested partitions,
+/// concurrently. A partition whose write fails gets an error code in the response.
 pub async fn handle(
     cluster: &Cluster,
     request: &WriteTxnMarkersRequest,

@@ -43,9 +43,10 @@ pub struct NewReplicas {
 }
 
 impl Cluster {
-    /// Starts or cancels a move of a partition's replicas. Returns once the change is stored in the cluster metadata,
-    /// without waiting for the move. Fails if the partition is deleted or never had a leader, there is no move to
-    /// cancel, or `deadline` passes.
+    /// Starts moving a partition's replicas to other nodes, or cancels the move if `new.replicas` is `None` (KIP-455).
+    /// Returns once the change is stored in the cluster metadata, without waiting for the move.
+    ///
+    /// Fails if the partition is deleted or never had a leader, there is no move to cancel, or `deadline` passes.
     pub async fn reassign(&self, new: NewReplicas, deadline: Instant) -> Result<(), ApiError> {
         let (topic, partition) = (new.partition.topic, new.partition.partition);
         let command = match new.replicas {
@@ -150,8 +151,8 @@ fn is_settled(partition: &PartitionImage, members: &Members) -> bool {
     !partition.reassignment.is_active() && members.are(&target_members(partition))
 }
 
-/// Carries out reassignments: changes the members of the Raft groups that this node leads to match the metadata. Runs
-/// until the node shuts down.
+/// Carries out partition reassignments (KIP-455) until the node shuts down. For each partition that this node leads, it
+/// changes the Raft membership to match the replicas in the metadata. Failed steps are retried.
 pub async fn run_reassignments(cluster: Cluster) {
     let moving = Arc::new(Mutex::new(HashSet::new()));
     let (mut images, mut leaders) = (cluster.watch_image(), cluster.watch_leaders());

@@ -96,7 +96,10 @@ fn may_be_elected(group: &RaftGroup) -> bool {
     group.can_campaign() && group.configurations().iter().all(exists)
 }
 
-/// Recovers this node's replicas that may have lost log entries, using the other voters' reports, until shutdown.
+/// Runs the background task that recovers this node's replicas after a lost or damaged disk, until shutdown.
+///
+/// Such a replica may have lost entries that it had acked. The task asks the other Raft voters where their logs end, so
+/// that the replica can safely vote again.
 pub async fn run_recovery(cluster: Cluster) {
     let mut peers = cluster.context.peers.clone();
     let mut groups = cluster.groups.watch();
@@ -393,8 +396,9 @@ enum AcceptLoss {
 }
 
 impl Cluster {
-    /// Returns the state of this node's replicas of the Raft groups `ids`. The peer `from` needs it to recover its own
-    /// replicas. For each of these groups that this node leads, also sends the peer all entries again.
+    /// Answers the peer `from`, which is recovering its replicas of the Raft groups `ids`. Returns this node's state
+    /// for each group, such as its log end. Where this node is the leader, it also starts resending the log to the
+    /// peer.
     pub async fn answer_recovery(&self, from: NodeId, ids: Vec<GroupId>) -> NodeReplicas {
         let mut reports = BTreeMap::new();
         for id in ids {

@@ -77,13 +77,13 @@ impl RecoveringReplica {
     }
 
     /// Returns the term and log end that this replica must reach to recover from data loss. They are computed from the
-    /// other voters' reports about their logs.
+    /// other Raft voters' reports about their logs.
     ///
-    /// Returns `None` until all other voters have reported, because a silent voter may be a leader that still counts
-    /// this replica's acks for the lost entries.
+    /// Returns `None` until all other voters have reported. A missing voter could be a leader that still relies on this
+    /// replica for the lost entries.
     ///
-    /// Also returns `None` if too few of them know where their own log ends, unless the Raft group is new. Every
-    /// majority that includes this replica needs one such voter.
+    /// Also returns `None` if too many other voters have lost data as well, unless the Raft group is new. Every
+    /// majority with this replica must include a voter that knows where its own log ended.
     pub fn conclusion(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
         let complete = self.reports.values().filter(|report| report.knows_end());
@@ -121,15 +121,15 @@ impl RecoveringReplica {
         self.reports.values().all(is_learner)
     }
 
-    /// Whether the Raft group is known to have had log entries. The evidence is this replica's own state or another
-    /// replica's report.
+    /// Whether this replica's Raft group is known to have ever stored log entries. Checks the local recovery state and
+    /// the log ends that the other replicas reported.
     pub fn held_entries(&self) -> bool {
         let held = |one: &ReplicaReport| one.last.is_some_and(|last| last.index > 0);
         self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
     }
 
-    /// Returns the other voters whose log end this recovering replica does not know yet. Either they have not
-    /// responded, or they do not know where their own log ended.
+    /// Returns the other Raft voters that have not yet reported their log end to this recovering replica. This includes
+    /// voters that responded but do not know where their own log ended.
     pub fn missing(&self) -> Vec<NodeId> {
         let knows = |node: &NodeId| self.reports.get(node).is_some_and(ReplicaReport::knows_end);
         let others = self.others.iter().copied();
@@ -155,9 +155,10 @@ impl RecoveringReplica {
         })
     }
 
-    /// Returns the term and log end to recover to, based on the most up-to-date log that any voter still has. Later
-    /// entries are lost, so call this only if the user has accepted data loss. Returns `None` until all other voters
-    /// have reported their log ends.
+    /// Chooses the term and log end that this replica must recover to. The end is that of the most up-to-date log among
+    /// the Raft voters. Returns `None` until all other voters have reported their log ends.
+    ///
+    /// Any entries after that end are lost, so call this only if the user has accepted data loss.
     pub fn best_copy(&self) -> Option<RecoveryTarget> {
         let lasts = self.reports.values().map(|report| report.last);
         let end = lasts.chain([self.own.last]).max().flatten();
@@ -169,11 +170,11 @@ impl RecoveringReplica {
         })
     }
 
-    /// Decides whether this replica should unblock a Raft group that cannot elect a leader, by making all members
-    /// voters. If so, returns the new term to use. Returns `None` unless all other replicas have reported their logs,
-    /// this log is the most up to date, and no member can win an election.
+    /// Returns a new term if this replica must unblock its Raft group by making all members voters, and `None`
+    /// otherwise. Only the replica with the most up-to-date log does so, after all others have reported their logs.
     ///
-    /// No member can win if all logs are empty, a learner has the longest log, or a damaged log lists former voters.
+    /// A group is blocked if no member can win an election. That happens if all logs are empty, a learner has the
+    /// longest log, or a damaged log lists former voters.
     pub fn term_to_force_voters(&self) -> Option<u64> {
         let me = self.own.member.node();
         let is_behind = |(node, report): (&NodeId, &ReplicaReport)| {

@@ -28,7 +28,8 @@ const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
 /// The type of all groups. The newer type (KIP-848) is not supported.
 const CLASSIC: &str = "classic";
 
-/// Handles DescribeGroups: returns each group's state and members. `shard` finds the coordinator of a group id.
+/// Returns the state and members of each requested consumer group (DescribeGroups). A group that cannot be described
+/// gets an error code in the response. `shard` finds the coordinator of a group id.
 pub async fn describe<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     version: i16,
@@ -99,8 +100,11 @@ fn described_member(member: &Member, protocol: Option<&str>) -> DescribedGroupMe
     }
 }
 
-/// Handles ListGroups: lists the consumer groups that match the request's filters, including those that only hold
-/// offsets. `shards` are the group coordinators on this node.
+/// Handles ListGroups: lists the consumer groups that match the request's state filter (KIP-518) and type filter.
+/// Groups that only hold committed offsets count too.
+///
+/// `shards` are the group coordinators on this node. If one fails, the response has its error code and lacks its
+/// groups.
 pub async fn list<L: StateLog>(
     shards: Vec<Arc<GroupShard<L>>>,
     request: ListGroupsRequest,
@@ -143,8 +147,9 @@ fn listed_groups(coordinator: &Coordinator) -> Vec<ListedGroup> {
     listed.collect()
 }
 
-/// Deletes the requested consumer groups and their committed offsets. A group that still has members is kept. `shard`
-/// finds the coordinator of a group id.
+/// Handles DeleteGroups (KIP-229): deletes consumer groups and their committed offsets. The response has an error code
+/// for each group that cannot be deleted, for example because it has members. `shard` finds the coordinator of a group
+/// id.
 pub async fn delete<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DeleteGroupsRequest,

@@ -172,8 +172,9 @@ fn joined_member(member: JoinedMember) -> JoinGroupResponseMember {
         .with_metadata(member.metadata)
 }
 
-/// Responds to SyncGroup with the member's partition assignment. Waits until the assignments from the consumer group's
-/// leader are stored. `shard` is the result of looking up the group's coordinator.
+/// Responds to SyncGroup with the member's partition assignment. First waits until the consumer group's leader has sent
+/// the assignments and they are stored. `shard` is the result of looking up the group's coordinator. A failure becomes
+/// the response's error code.
 pub async fn sync<L: StateLog>(
     shard: CoordinatorLookup<L>,
     request: SyncGroupRequest,
@@ -231,8 +232,9 @@ fn read_sync(request: SyncGroupRequest) -> Result<SyncRequest, ResponseError> {
     })
 }
 
-/// Renews the session of a consumer group member. `shard` is the result of looking up the group's coordinator. The
-/// error `REBALANCE_IN_PROGRESS` in the response makes the member rejoin.
+/// Responds to Heartbeat: renews the session of a consumer group member. During a rebalance, responds with
+/// `REBALANCE_IN_PROGRESS` so that the member rejoins. `shard` is the group's coordinator, or the error to respond
+/// with.
 pub async fn heartbeat<L: StateLog>(
     shard: CoordinatorLookup<L>,
     request: HeartbeatRequest,

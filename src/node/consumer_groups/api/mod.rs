@@ -33,9 +33,11 @@ enum MetadataState {
 }
 
 impl GroupCoordinators {
-    /// Handles TxnOffsetCommit: stores a consumer group's offsets, which take effect when the transaction commits.
-    /// `verify` asks the transaction coordinator whether the group's partition of `__consumer_offsets` is part of the
-    /// transaction.
+    /// Handles TxnOffsetCommit (KIP-98): stores a consumer group's offsets, which take effect when the transaction
+    /// commits. Failures are returned as error codes in the response.
+    ///
+    /// `verify` asks the transaction coordinator whether the producer has added the group's offsets to its transaction
+    /// (KIP-890).
     pub async fn commit_in_transaction(
         &self,
         version: i16,

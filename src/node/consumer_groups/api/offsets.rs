@@ -39,8 +39,11 @@ const BATCHED_FETCH: i16 = 8;
 /// The first version of OffsetFetch with an error for the whole group.
 const GROUP_ERROR: i16 = 2;
 
-/// Stores a consumer group's offsets (OffsetCommit), and returns once they are committed in the coordinator's log.
-/// `shard` is the result of looking up that coordinator. Partitions that are not in `image` get an error code.
+/// Handles OffsetCommit: stores a consumer group's offsets, and waits until they are committed in the coordinator's
+/// log. `shard` is the result of looking up that coordinator.
+///
+/// Failures are reported as an error code per partition, for example if the partition is not in the cluster metadata
+/// `image`.
 pub async fn commit<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,
@@ -85,11 +88,12 @@ pub fn is_all_unknown(checked: &[Result<OffsetChange, ResponseError>]) -> bool {
     checked.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
 }
 
-/// The error code of one partition in an offset commit: its validation error (`checked`), or else the result of the
-/// write (`stored`).
+/// Returns the error code for one partition of an offset commit. `checked` is the result of validating the offset, and
+/// `stored` is the result of writing the commit.
 ///
-/// Any write error overrides `OffsetMetadataTooLarge`. `NotCoordinator` and `CoordinatorLoadInProgress` override every
-/// validation error, because this node may not know the topic yet.
+/// If both failed, the validation error is returned, with two exceptions. Any write error replaces
+/// `OffsetMetadataTooLarge`, as in Kafka. `NotCoordinator` and `CoordinatorLoadInProgress` are always returned, because
+/// this node may not know the topic yet.
 pub fn commit_code(
     checked: &Result<OffsetChange, ResponseError>,
     stored: Result<(), ResponseError>,
@@ -207,8 +211,10 @@ impl Stability {
     }
 }
 
-/// Handles OffsetFetch: returns the committed offsets of the requested consumer groups, and -1 for a partition without
-/// one. `shard` finds the coordinator of a group id.
+/// Responds to OffsetFetch with the committed offsets of the requested consumer groups, or -1 for a partition without
+/// one. From version 8 on, a request can name several groups (KIP-709).
+///
+/// `shard` finds the coordinator of a group id. Failures become error codes in the response.
 pub async fn fetch<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     image: &MetadataImage,
@@ -379,8 +385,9 @@ fn partition_offset(index: i32, committed: Option<&OffsetValue>) -> OffsetFetchR
         .with_metadata(Some(text(committed.map_or("", |value| &value.metadata))))
 }
 
-/// Handles OffsetDelete: deletes a consumer group's committed offsets for the requested partitions. A partition gets an
-/// error if it is not in the cluster metadata `image`, or if a member subscribes to its topic.
+/// Responds to OffsetDelete (KIP-496): deletes a consumer group's committed offsets for the requested partitions. A
+/// partition gets an error if it does not exist, or if a member subscribes to its topic. `shard` is the group's
+/// coordinator, or the error to respond with.
 pub async fn delete<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,

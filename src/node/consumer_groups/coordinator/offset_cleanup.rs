@@ -52,11 +52,11 @@ impl Coordinator {
         push_in_pieces(id, records, WriteCompletion::Removal { request }, effects);
     }
 
-    /// Handles OffsetDelete: deletes the committed offsets of the consumer group `id` for the given `(topic,
-    /// partition)` pairs. Returns one result per pair: an error if a member subscribes to the topic. Fails as a whole
-    /// if the group is unknown or has members that are not consumers.
+    /// Deletes the committed offsets of the consumer group `id` for the given `(topic, partition)` pairs (OffsetDelete,
+    /// KIP-496). Returns one result per pair. A pair fails if a member subscribes to its topic. The response to
+    /// `request` waits until the deletion is stored.
     ///
-    /// `request` gets its response when the removal is stored, or at once if it fails as a whole.
+    /// The whole request fails at once if the group is unknown or has members that are not consumers.
     pub fn delete_offsets(
         &mut self,
         id: &str,
@@ -127,15 +127,16 @@ impl Coordinator {
         }
     }
 
-    /// Whether [`Self::purge_topics`] last ran at the metadata log index `applied`. If so, there is no need to look for
-    /// the offsets of deleted topics again.
+    /// Returns whether the search for committed offsets of deleted topics can be skipped. It can if the metadata has
+    /// not changed since the last [`Self::purge_topics`]. `applied` is the current index of the metadata log.
     pub fn is_purged_at(&self, applied: u64) -> bool {
         self.purged_at == Some(applied)
     }
 
-    /// Removes the offsets of deleted topics. The image must be up to date.
+    /// Removes the offsets that consumer groups have committed for deleted topics, even if a new topic has the same
+    /// name. Queues the log writes in `effects`.
     ///
-    /// A topic that was deleted and created again has a new id, so its old offsets are removed too.
+    /// `image` must be up to date, because a topic that is missing from it counts as deleted.
     pub fn purge_topics(&mut self, image: &MetadataImage, effects: &mut Effects) {
         self.purged_at = Some(image.applied);
         self.change_all(|group| corrections_of(group, image), effects);

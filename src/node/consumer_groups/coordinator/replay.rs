@@ -7,7 +7,10 @@ use crate::node::coordinator::ReplayMode;
 
 impl Coordinator {
     /// Sets or deletes a committed offset of the consumer group `id`, as read from `__consumer_offsets`. A commit
-    /// creates the group if it does not exist. If `mode` is `CatchUp`, also updates the group's timer.
+    /// creates the group if it does not exist.
+    ///
+    /// `mode` says whether the coordinator is still loading or already serves requests. If it serves requests, the
+    /// group's next timeout is also rescheduled.
     pub fn replay_offset(
         &mut self,
         id: &str,

@@ -80,8 +80,10 @@ impl Coordinator {
             .unwrap_or_else(|| vec![Err(ResponseError::UnknownMemberId); members.len()])
     }
 
-    /// Commits offsets for the consumer group `id`: queues the log write in `effects`, or an error response if the
-    /// commit is rejected. A missing group is created if the consumer assigns partitions to itself.
+    /// Starts an offset commit for the consumer group `id` by adding a log write to `effects`. If the commit is
+    /// rejected, adds an error response instead.
+    ///
+    /// Creates a missing group if `committer` has no generation, as with manual partition assignment.
     pub fn commit(
         &mut self,
         id: &str,

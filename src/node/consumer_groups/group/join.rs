@@ -268,11 +268,11 @@ impl ConsumerGroup {
         joined
     }
 
-    /// Completes the JoinGroup of a restarted static member. `result` is the outcome of storing its new member id: the
-    /// member gets `joined` on success, and the error otherwise.
+    /// Responds to the JoinGroup of a restarted static member (KIP-345). `result` says whether its new member id was
+    /// stored. The response is `joined` on success, and the error otherwise.
     ///
-    /// Sends nothing if the member no longer waits. If a rebalance has started, a successful response is left to the
-    /// end of the join phase.
+    /// Sends nothing if `request` is no longer pending. If a rebalance has started meanwhile, a successful response
+    /// waits for the end of the join phase.
     pub fn static_rejoined(
         &mut self,
         request: RequestId,

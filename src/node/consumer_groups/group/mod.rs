@@ -169,7 +169,8 @@ impl ConsumerGroup {
         self.unsynced.clear();
     }
 
-    /// Restarts the sessions of all members. Called when the coordinator has loaded the log.
+    /// Restarts each member's session timeout at `at`. A new coordinator calls this after loading the group, so that
+    /// the members have time to reconnect.
     pub fn restart_sessions(&mut self, at: Instant) {
         for member in self.members.values_mut() {
             member.renew_session(at);
@@ -220,8 +221,8 @@ impl ConsumerGroup {
         self.state == State::Dead
     }
 
-    /// Whether the group has no record in the log and no pending member. It can then be dropped
-    /// from memory.
+    /// Whether this consumer group can be dropped from memory. That is the case if it is still in generation 0 and has
+    /// no members, pending members or offsets.
     pub fn can_drop(&self) -> bool {
         self.generation == 0 && self.has_only_metadata()
     }
@@ -256,7 +257,8 @@ impl ConsumerGroup {
         self.transition(State::Empty, now);
     }
 
-    /// When [`ConsumerGroup::expire`] has to be called next. `None` if no timer is set.
+    /// Returns when the consumer group's next session or rebalance timeout is due. Call [`ConsumerGroup::expire`] at
+    /// that time. `None` if no timeout is pending.
     pub fn deadline(&self) -> Option<Instant> {
         let members = self.members.values().filter_map(Member::deadline);
         let pending = self.pending.values().copied();

@@ -80,7 +80,8 @@ impl GroupOffsets {
         self.pending.contains_key(&producer)
     }
 
-    /// Keeps an offset as pending until the transaction of `producer` ends. It becomes visible only on a commit.
+    /// Stores a consumer offset that was sent in a transaction. `producer` is the transaction's producer id. The offset
+    /// takes effect only if the transaction commits.
     pub fn add_pending(&mut self, producer: i64, change: OffsetChange) {
         if let Some(value) = change.value {
             self.last_pending += 1;
@@ -95,7 +96,9 @@ impl GroupOffsets {
         }
     }
 
-    /// Applies the pending offsets of `producer` if its transaction committed, and drops them if it aborted.
+    /// Resolves the offsets that the producer with id `producer` sent in its transaction (KIP-98). On a commit, they
+    /// become the consumer group's committed offsets, unless newer ones have replaced them. On an abort, they are
+    /// dropped.
     pub fn end_transaction(&mut self, producer: i64, result: TransactionResult) {
         self.was_used = true;
         let mut offsets = self.pending.remove(&producer).unwrap_or_default();
@@ -128,19 +131,22 @@ impl GroupOffsets {
         all
     }
 
-    /// Whether this consumer group has ever committed or deleted an offset, or taken part in a transaction that has
-    /// ended. The coordinator then keeps the group until it expires or is deleted, even without members and offsets.
+    /// Whether this consumer group has ever committed or deleted an offset. A finished transaction counts too, even if
+    /// it aborted.
+    ///
+    /// The coordinator keeps a used group until it expires or is deleted, even if the group is empty.
     pub fn was_used(&self) -> bool {
         self.was_used
     }
 
-    /// Whether there are no committed, in-flight or transactional offsets.
+    /// Whether the consumer group has no offsets to keep: none are committed, being written to the log, or pending in a
+    /// transaction.
     pub fn can_drop(&self) -> bool {
         self.committed.is_empty() && self.in_flight.is_empty() && self.pending.is_empty()
     }
 
-    /// Marks changes as in flight before they are written, so that the offset cleanup leaves these
-    /// offsets alone.
+    /// Marks the consumer offsets in `changes` as being written to the log, which protects them from offset cleanup.
+    /// Call [`Self::end`] when the write has finished.
     pub fn begin(&mut self, changes: &[OffsetChange]) {
         // Without changes there is no write, and no call of `end`.
         self.was_used |= changes.is_empty();
@@ -208,8 +214,9 @@ impl GroupOffsets {
 }
 
 impl ConsumerGroup {
-    /// Checks whether `committer` may commit offsets now, and renews its session if it is a member. Fails for an
-    /// unknown or fenced member, a wrong generation, or a group that is dead or waits for SyncGroup.
+    /// Checks that `committer` may commit offsets now, and renews its session if it is a member. Fails if the member is
+    /// unknown or fenced, or names the wrong generation. Also fails while the consumer group is being removed, or while
+    /// a rebalance waits for SyncGroup.
     pub fn check_commit(
         &mut self,
         committer: CommitIdentity<'_>,
@@ -240,9 +247,10 @@ impl ConsumerGroup {
         }
     }
 
-    /// Checks whether `committer` may commit offsets in a transaction. Fails for an unknown or fenced member, a wrong
-    /// generation, or a dead group. A commit without a member and generation is allowed, because older producers send
-    /// neither.
+    /// Checks whether `committer` may commit offsets in a transaction (KIP-447). Fails if the member is unknown or
+    /// fenced, its generation is wrong, or the consumer group is being removed.
+    ///
+    /// A commit without a member id and generation is allowed, because older producers send neither.
     pub fn check_transactional_commit(
         &self,
         committer: CommitIdentity<'_>,

@@ -47,7 +47,9 @@ impl ConsumerGroup {
     }
 
     /// Ends the join phase of a rebalance and starts the next generation, if all members have joined. Adds the
-    /// resulting responses and log writes to `effects`. Does nothing during the initial rebalance delay.
+    /// resulting responses and log writes to `effects`.
+    ///
+    /// Does nothing while a previously empty group waits for more members (Kafka's `group.initial.rebalance.delay.ms`).
     pub fn try_complete_join(&mut self, effects: &mut Effects) {
         let State::Preparing(JoinPhase { initial: None, .. }) = self.state else {
             return;
@@ -58,8 +60,10 @@ impl ConsumerGroup {
         }
     }
 
-    /// Ends the join phase of a rebalance; call it when the phase's deadline has passed. If new members joined during
-    /// the initial rebalance delay, extends that delay instead, up to its limit.
+    /// Ends the join phase of a rebalance. Call it when the phase's deadline has passed.
+    ///
+    /// An empty group's first rebalance waits for more members (KIP-134). If any joined during that wait, the deadline
+    /// is extended instead, up to the rebalance timeout.
     pub fn join_phase_expired(&mut self, effects: &mut Effects) {
         let State::Preparing(join_phase) = &self.state else {
             return;

@@ -57,8 +57,8 @@ impl Key {
     }
 }
 
-/// Topics in the metadata of a member of a "consumer" group (Kafka's ConsumerProtocolSubscription, any
-/// version: the fields after the topics are not read). Fails if the metadata is truncated or malformed.
+/// Returns the topics that a consumer group member subscribes to. `metadata` is an encoded ConsumerProtocolSubscription
+/// of any version. Fails if it is truncated or malformed.
 pub fn subscribed_topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
     let mut reader = Reader(metadata);
     let version = reader.i16()?;

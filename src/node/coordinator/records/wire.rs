@@ -37,8 +37,8 @@ impl Writer {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
-    /// Writes a string with a 16-bit length. This is enough for every string that the coordinator
-    /// accepts.
+    /// Writes a string with a 16-bit length prefix. Panics if it is longer than 32,767 bytes; the coordinator rejects
+    /// such strings in requests.
     pub fn string(&mut self, value: &str) {
         let len = i16::try_from(value.len()).expect("strings are bounded when they come in");
         self.i16(len);

@@ -28,8 +28,10 @@ struct InFlightAppend<W> {
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
-    /// Loads the log and acts as the coordinator whenever this node leads the partition. Runs until the replica is
-    /// closed or `stop` is canceled. After that every request gets NOT_COORDINATOR.
+    /// Runs the coordinator for one partition of `__consumer_offsets` or `__transaction_state`. Whenever this node
+    /// becomes the partition's leader, it loads the state from the log and serves requests.
+    ///
+    /// Returns when the replica is closed or `stop` is canceled. After that, every request gets NOT_COORDINATOR.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let appending = self.log.watch_appending();
         stop.run_until_cancelled(self.follow(appending)).await;

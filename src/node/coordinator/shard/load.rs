@@ -20,7 +20,8 @@ pub struct StandbyCoordinator<M> {
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
-    /// An empty coordinator, ready to replay the log from its start.
+    /// Creates a coordinator with empty state that serves no requests yet. The caller rebuilds its state by replaying
+    /// this shard's log from the start.
     pub fn standby(&self) -> StandbyCoordinator<M> {
         let offsets = self.log.offsets();
         StandbyCoordinator {
@@ -51,8 +52,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         Ok(())
     }
 
-    /// Returns the committed batches that cover `offsets`, without applying them or locking the coordinator. Fails if
-    /// the log cannot be read at these offsets.
+    /// Reads the committed batches at `offsets` from the coordinator's log. The coordinator's in-memory state is
+    /// neither locked nor changed. Fails if the log cannot be read at these offsets.
     pub async fn read_all(&self, offsets: Range<i64>) -> Result<Vec<Chunk>, ResponseError> {
         let mut chunks = Vec::new();
         let mut next = offsets.start;
@@ -83,8 +84,8 @@ pub struct Chunk {
     batches: Vec<Bytes>,
 }
 
-/// Replays the batches that the active coordinator has `missed`: transaction markers, and appends that reported an
-/// error but were stored. Fails if a batch cannot be decoded.
+/// Updates a running coordinator's state with `missed`, the batches in its log that it has not applied yet. These are
+/// transaction markers, or writes that were stored although they reported an error. Fails if a batch cannot be decoded.
 pub fn catch_up(
     coordinator: &mut impl StateMachine,
     missed: &[Chunk],

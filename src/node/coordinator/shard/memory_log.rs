@@ -60,12 +60,13 @@ impl MemoryLog {
         self.epoch.send_replace(Some(epoch));
     }
 
-    /// Makes this replica a follower.
+    /// Simulates a loss of leadership in a test: this log now reports that it is a follower.
     pub fn follow(&self) {
         self.epoch.send_replace(None);
     }
 
-    /// Simulates an unnoticed leader change: this replica keeps its role, but confirming its leadership fails.
+    /// Simulates that another node became the leader without this replica noticing. The replica keeps its role, but
+    /// every attempt to confirm its leadership fails.
     pub fn replace(&self) {
         self.replaced.store(true, Ordering::Relaxed);
     }

@@ -83,8 +83,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// Captures the producer's transaction state on this partition. An append with this guard fails if a transaction
-    /// marker of the producer was written in between (KIP-890).
+    /// Returns a guard that keeps a late write from being appended after its transaction has ended (KIP-890). An append
+    /// with the guard fails if this partition has received a commit or abort marker for `producer_id` since this call.
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         self.log.transaction_guard(producer_id)
     }

@@ -46,8 +46,8 @@ impl VoterView<'_> {
         self.voters.iter().filter(reached).collect()
     }
 
-    /// Whether this node may start an election. It must be a voter and reach a majority of the voters. It must not
-    /// campaign while the last known leader still serves a majority.
+    /// Whether this node may start a Raft election. It may if it is a voter, it reaches a majority of the voters, and
+    /// no known leader still reaches a majority.
     pub fn may_campaign(&self) -> bool {
         self.voters.contains(self.me)
             && self.peers.reaches_majority(self.me, &self.voters)
@@ -133,11 +133,11 @@ impl Campaign {
         }
     }
 
-    /// Postpones this node's campaign if another node is a candidate in `term`, so as not to depose the winner. Does so
-    /// once per term. `jitter` is a random number between 0 and 1 that lengthens the pause.
+    /// Postpones this node's campaign if another node has started an election in `term`, so that the winner is not
+    /// deposed. `jitter` is a random number between 0 and 1 that lengthens the pause.
     ///
-    /// Another node is a candidate if this node has not campaigned in `term`, and `term` is above `confirmed_term`, the
-    /// last term whose election is over.
+    /// Does nothing if this node has already campaigned or backed off in `term`. Also ignores terms up to
+    /// `confirmed_term`, whose elections are over.
     pub fn back_off(&mut self, term: u64, confirmed_term: u64, now: Instant, jitter: f64) {
         if term > self.term.max(confirmed_term) {
             self.term = term;
@@ -146,8 +146,8 @@ impl Campaign {
         }
     }
 
-    /// Resets the election backoff when a voter becomes reachable again, because the next campaign may win with its
-    /// vote.
+    /// Records which Raft voters are reachable according to `view`. If one has become reachable again, resets the
+    /// election backoff, because its vote may decide the next election.
     pub fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
         let reached = view.reached();
         if self.elections > 0 && !reached.is_subset(&self.reached) {
@@ -189,11 +189,10 @@ impl Campaign {
         }
     }
 
-    /// Starts the wait for the other voters' last log positions, which this node needs to decide whether to campaign.
-    /// Call this when the leader is lost.
+    /// Sets the deadline for the other voters to report where their logs end. This node uses their reports to decide
+    /// whether to campaign. Call this when the leader is lost; repeated calls keep the deadline.
     ///
-    /// The timeout depends on whether `view` knows a previous leader. If the wait has already started, its deadline
-    /// stays the same.
+    /// A separate timeout applies if `view` shows no previous leader.
     pub fn start_exchange(&mut self, now: Instant, view: &VoterView<'_>) {
         let exchange = match view.leader {
             LastLeader::Unknown => FIRST_EXCHANGE,
@@ -202,7 +201,8 @@ impl Campaign {
         self.decide_at.get_or_insert(now + exchange);
     }
 
-    /// Returns the reachable voters that still need this node's last log position, and marks them as notified.
+    /// Returns the reachable voters that have not yet been sent this node's last log position, and marks them as
+    /// notified. Voters exchange these positions so that the one with the longest log starts the election.
     pub fn peers_to_notify(&mut self, view: &VoterView<'_>) -> Vec<NodeId> {
         let reached = view.reached().into_iter();
         reached
@@ -210,10 +210,11 @@ impl Campaign {
             .collect()
     }
 
-    /// Returns whether a node that has no reason to campaign can discard this `Campaign`. It can once
-    /// [`Self::start_exchange`] has run, or [`RETRY`] after the `Campaign` was created.
+    /// Whether the caller may discard this election state, if it sees no need for an election. True once
+    /// [`Self::start_exchange`] has been called, or the state is 150 ms old.
     ///
-    /// The delay preserves log positions that other voters send before this node notices that the leader is gone.
+    /// A newer state is kept because other voters may send their log positions before this node notices that the leader
+    /// is gone.
     pub fn is_over(&self, now: Instant) -> bool {
         self.decide_at.is_some() || now >= self.since + RETRY
     }
@@ -223,11 +224,11 @@ impl Campaign {
         self.log_ends.insert(from, end);
     }
 
-    /// Schedules this node's Raft campaign. Does nothing until all reachable voters have sent their last log positions,
-    /// or the wait for them has timed out. `end` is this node's last log position.
+    /// Decides when this node starts a Raft election, by comparing its last log position `end` with those of the
+    /// reachable voters. Does nothing until they have all sent theirs, or the wait has timed out.
     ///
-    /// If a reachable voter has a longer log, a campaign could not win and would only raise the term. This node then
-    /// compares again after a delay, which is lengthened by the fraction `jitter`.
+    /// If one of them has a longer log, a campaign would only raise the term. This node then compares again after a
+    /// delay, which is lengthened by the fraction `jitter`.
     pub fn decide(
         &mut self,
         now: Instant,
@@ -272,8 +273,8 @@ impl Campaign {
         self.due_at.is_some_and(|at| now >= at)
     }
 
-    /// Records that this node campaigns in `term`, and plans a pause before its next campaign.
-    /// Returns the pause. `jitter` is between 0 and 1.
+    /// Records that this node has started a Raft election for `term`. Returns how long it must wait before it tries
+    /// again. `jitter` is a random number from 0 to 1 that varies this wait.
     pub fn count_attempt(&mut self, term: u64, now: Instant, jitter: f64) -> Duration {
         self.term = self.term.max(term);
         let pause = self.pause(jitter);

@@ -25,13 +25,14 @@ impl NewestOffsets {
         }
     }
 
-    /// Whether the number of keys has reached [`MAX_KEYS`].
+    /// Whether this map holds at least [`MAX_KEYS`] record keys. The limit bounds memory use: compaction leaves the
+    /// remaining records for another round.
     pub fn is_full(&self) -> bool {
         self.offsets.len() >= MAX_KEYS
     }
 
-    /// Whether no later offset was stored for this record's key. False for a record without a key, which has no place
-    /// in a compacted log.
+    /// Whether `record` is the newest known record with its key. False for a record without a key, because compaction
+    /// removes such records.
     pub fn is_newest(&self, record: KeyedRecord<'_>) -> bool {
         let Some(key) = record.key else {
             return false;

@@ -131,11 +131,13 @@ impl Default for ProducerTable {
 }
 
 impl ProducerTable {
-    /// Returns whether the batch `key` is new or a duplicate, based on its sequence numbers. Fails if the producer
-    /// epoch is stale or the sequence number is out of order.
+    /// Checks by sequence number whether an idempotent producer's batch `key` is new or a duplicate (KIP-98). Fails if
+    /// the producer epoch is stale or the sequence number is out of order.
     ///
-    /// `in_flight` lists the batches that are proposed but not applied yet, oldest first. An unknown producer with an
-    /// id below `forgotten` need not start at sequence 0, because its earlier records may have been deleted.
+    /// `in_flight` lists the batches that are proposed but not applied yet, oldest first.
+    ///
+    /// An unknown producer must normally start at sequence 0. Producer ids below `forgotten` are exempt, because their
+    /// earlier records may have been deleted (KIP-360).
     pub fn check<'a>(
         &self,
         key: &BatchKey,
@@ -185,10 +187,11 @@ impl ProducerTable {
         })
     }
 
-    /// Returns whether data loss can explain a gap in a producer's sequence numbers before the batch `key`. `loss` is
-    /// the first lost offset.
+    /// Whether this partition may have lost batches that the producer sent before the batch `key`. That would explain a
+    /// gap in its sequence numbers. `loss` is the first offset that the partition lost.
     ///
-    /// True if the producer's last known batch is below `loss`, and the producer has not already advanced past `key`.
+    /// True if the producer's last known batch starts before `loss`, and the producer has not already advanced past
+    /// `key`.
     pub fn may_have_lost_batches(&self, key: &BatchKey, loss: i64) -> bool {
         self.by_id.get(&key.producer).is_some_and(|known| {
             let last = known.batches.back();
@@ -206,8 +209,10 @@ impl ProducerTable {
             && self.by_id.values().any(would_change)
     }
 
-    /// Sets the table's clock to `now_ms`, a time that the leader wrote to the log, and removes expired producers.
-    /// Producers whose idle timer is not running count as idle from `now_ms`.
+    /// Sets the table's clock to `now_ms`, and removes the producers that have been idle for too long. A producer's
+    /// idle time starts at the first call after its last batch.
+    ///
+    /// `now_ms` is a time that the leader wrote to the log, so all replicas remove the same producers.
     pub fn set_time(&mut self, now_ms: i64) {
         self.time = now_ms;
         for producer in self.by_id.values_mut() {
@@ -245,8 +250,8 @@ impl ProducerTable {
         self.active(header.producer_id, header.producer_epoch);
     }
 
-    /// Stores the batch's largest timestamp as its producer's last timestamp, which DescribeProducers reports. Does
-    /// nothing for an unknown producer.
+    /// Stores the batch's largest timestamp as the time of its producer's last write, for DescribeProducers (KIP-664).
+    /// Does nothing for an unknown producer.
     pub fn note_timestamp(&mut self, header: &BatchHeader) {
         if let Some(producer) = self.by_id.get_mut(&header.producer_id) {
             producer.last_timestamp = header.max_timestamp;
@@ -303,10 +308,11 @@ impl ProducerTable {
         self.transactions.encode(out);
     }
 
-    /// Appends to `out` the time at which each producer became idle.
+    /// Appends to `out` the time at which each producer became idle, as one `i64` per producer. These times decide when
+    /// producers expire.
     ///
-    /// Older versions did not store these times. After a table without them is loaded, its producers count as idle from
-    /// the next call of [`Self::set_time`].
+    /// Tables saved by older versions lack them. Producers loaded from such a table count as idle from the next
+    /// [`Self::set_time`].
     pub fn encode_idle_times(&self, out: &mut BytesMut) {
         for producer in self.by_id.values() {
             out.put_i64(producer.idle_since);

@@ -130,11 +130,11 @@ impl Proposer {
         }
     }
 
-    /// Waits until a proposed Raft entry commits or fails, or until a new batch arrives and there is capacity to
-    /// propose it. Returns `None` when no more batches can arrive.
+    /// Waits for the proposer's next event: a proposed Raft entry has committed or failed, or a producer's batch has
+    /// arrived. Returns `None` once the queue of batches is closed.
     ///
-    /// If `permission` is `None`, this replica may not append. Batches are then returned regardless of capacity,
-    /// because they are rejected at once.
+    /// `permission` is `Some` if this replica may append. Batches then stay queued while too many writes are pending.
+    /// With `None`, they are returned at once, so that they can be rejected.
     pub async fn next(&mut self, permission: Option<AppendPermission>) -> Option<ProposerEvent> {
         let few = self.commits.len() < MAX_IN_FLIGHT || planted_bugs::takes_without_bound();
         let has_capacity = permission.is_none() || (few && !self.draining);
@@ -152,8 +152,8 @@ impl Proposer {
         }
     }
 
-    /// Fails all waiting clients with a retriable error, because this replica no longer leads or no
-    /// longer reaches a majority. The entries stay in flight, because they may still be committed.
+    /// Sends a retriable error to all producers that wait for a commit. Call this when the replica loses its leadership
+    /// or cannot reach a majority. The proposed Raft entries are still tracked, because they may yet commit.
     pub fn fail_waiters(&mut self) {
         self.predictor.reset();
         self.draining = !self.in_flight.is_empty();

@@ -109,7 +109,8 @@ pub fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest<TypeCo
     Ok(request)
 }
 
-/// Encodes a snapshot and its `data` for the member `to`. `vote` is the vote of the leader that sends it.
+/// Encodes the message that sends a Raft snapshot to the replica `to`. `vote` identifies the sending leader and its
+/// term.
 pub fn encode_snapshot(to: MemberId, vote: &Vote, meta: &SnapshotMeta, data: &Bytes) -> Bytes {
     encode_with_data(to, &(vote, meta), &[data])
 }

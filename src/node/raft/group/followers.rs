@@ -7,8 +7,8 @@ use crate::model::NodeId;
 use crate::node::raft::types::{self, Vote};
 
 impl RaftGroup {
-    /// Sends entries and the commit index to a reconnected `peer` at once, without backoff. A restarted follower does
-    /// not know the commit index. Does nothing unless this node leads the Raft group.
+    /// Sends missing entries and the commit index to a reconnected `peer` without backoff. The peer may have restarted
+    /// and lost its commit index. Does nothing if this node is not the leader or the Raft group is shutting down.
     pub async fn on_peer_reconnect(&self, peer: NodeId) {
         if self.status().leads {
             // These calls fail only if the group is shutting down.
@@ -18,8 +18,10 @@ impl RaftGroup {
         }
     }
 
-    /// Sends a heartbeat with the commit index if a follower missed a request and is reachable again. A restarted node
-    /// may have missed the first heartbeat, and an idle group sends no other.
+    /// Sends an extra Raft heartbeat if a follower missed a request and is reachable again. An idle Raft group sends no
+    /// periodic heartbeats, so a restarted follower might otherwise not learn the commit index.
+    ///
+    /// Does nothing if this node is not the leader or the group is shutting down.
     pub async fn repeat_commit_index(&self, is_reachable: impl Fn(NodeId) -> bool) {
         let due = {
             let mut failed = self.failed_appends.lock().expect("no holder panics");
@@ -31,8 +33,8 @@ impl RaftGroup {
         }
     }
 
-    /// Sends entries again to a replica that has lost them. openraft permits this only after an
-    /// explicit call, because the replica had acknowledged the entries.
+    /// Lets the leader resend log entries that `peer` acknowledged and then lost, for example with its disk. By
+    /// default, openraft assumes that a replica never loses acknowledged entries. Ignores errors from openraft.
     pub async fn resend(&self, peer: NodeId) {
         if let Some(member) = self.member_on(peer) {
             drop(self.raft.trigger().allow_next_revert(&member.0, true).await);
@@ -40,19 +42,21 @@ impl RaftGroup {
         self.on_peer_reconnect(peer).await;
     }
 
-    /// Starts a leadership transfer to a follower, which must be connected and have caught up. Does not wait for the
-    /// outcome. Does nothing if `to` is not a voter.
+    /// Starts to transfer the Raft leadership to the follower `to`, which must be connected and caught up. Does nothing
+    /// if `to` is not a voter. Neither waits for the outcome nor reports a failure, so the caller must watch for the
+    /// leader change.
     pub async fn transfer(&self, to: NodeId) {
         if let Some(voter) = self.voter_on(to) {
             drop(self.raft.trigger().transfer_leader(voter.0).await);
         }
     }
 
-    /// Ends this node's leadership, so that the voters elect a leader in the next term.
+    /// Gives up leadership after a failed transfer to the node `to`, so that the voters elect a leader in the next
+    /// term. Does nothing if this node is not the leader. A failure is only logged.
     ///
-    /// After a failed transfer to `to`, openraft accepts no new entries in the current term, and
-    /// ignores the campaign of a leader. So this node grants `to` its vote in the next term, as if
-    /// `to` had requested it. If `to` campaigns later, this node checks its log as usual.
+    /// After a failed transfer, openraft accepts no more entries in the current term, and a leader cannot campaign.
+    /// This node therefore ends the term by voting for `to` in the next one. If `to` then campaigns, its log is still
+    /// checked as usual.
     pub async fn step_down(&self, to: NodeId) {
         let status = self.status();
         if !status.leads {

@@ -104,19 +104,21 @@ impl RaftGroup {
         self.me
     }
 
-    /// The members in openraft's metrics, which may lag. Base a change on [`Self::committed_members`].
+    /// Returns the members of this Raft group as openraft last reported them. They may be out of date, so use
+    /// [`Self::committed_members`] to plan a membership change.
     pub fn members(&self) -> Members {
         let metrics = self.raft.server_metrics();
         Members::of(&metrics.borrow_watched().membership_config)
     }
 
-    /// Whether the membership in this replica's log lists it as a voter. A former replica on the same node has another
-    /// member id and does not count.
+    /// Whether this replica is a voter of the Raft group, according to its own log. Compares member ids, because the
+    /// log may still list an earlier replica that ran on the same node.
     pub fn is_voter(&self) -> bool {
         self.voter_on(self.me()) == Some(self.me)
     }
 
-    /// The voter sets in this replica's log: one, or two during joint consensus. Empty right after the start.
+    /// Returns the Raft group's voters as this replica knows them. There is normally one set, but an old and a new one
+    /// during a membership change (joint consensus). The result is empty right after the replica starts.
     pub fn configurations(&self) -> Vec<Vec<MemberId>> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -153,8 +155,9 @@ impl RaftGroup {
         voters.find(|voter| voter.node() == node)
     }
 
-    /// The committed members. `None` if a membership change is uncommitted, no majority confirms that this node leads
-    /// in `term`, or the group is shutting down.
+    /// Returns the committed membership of this Raft group, after a majority has confirmed that this node leads in
+    /// `term`. Returns `None` if that confirmation fails, a membership change is still uncommitted, or the group is
+    /// shutting down.
     pub async fn committed_members(&self, term: u64) -> Option<Members> {
         let guard = self.begin_call().await?;
         self.read_index_for(&guard).await.ok()?;
@@ -170,8 +173,9 @@ impl RaftGroup {
         members.await.ok()?
     }
 
-    /// Waits until `nodes` have every entry that was committed before this call. Returns false after [`RPC_TIMEOUT`] or
-    /// a shutdown. The goal is fixed, because a slow follower might never reach a moving commit index.
+    /// Waits until the replicas on `nodes` have every entry that was committed before this call, and returns true.
+    /// Returns false if that takes longer than [`RPC_TIMEOUT`] or the Raft group shuts down. Later commits are ignored,
+    /// so that a slow follower can finish under load.
     pub async fn wait_until_caught_up(&self, nodes: &[NodeId]) -> bool {
         let (goal, mut progress) = (self.committed(), self.watch_progress());
         let have_all = || {
@@ -220,9 +224,11 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Recovers a group that cannot elect a leader. Appends a membership entry in which every member listed in metadata
-    /// is a voter, then campaigns. `term` must be above the term of every member. Fails if the log no longer ends at
-    /// `last`, the replica is shutting down, or openraft refuses the entry.
+    /// Recovers a Raft group that cannot elect a leader: makes all its assigned replicas voters, then starts an
+    /// election. `term` must be higher than the term of every replica. `last` is where the caller expects this
+    /// replica's log to end.
+    ///
+    /// Fails if the log ends elsewhere, the replica is shutting down, or openraft refuses the membership change.
     pub async fn force_voters(&self, term: u64, last: Option<LogPosition>) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;

@@ -201,7 +201,7 @@ impl RaftGroup {
         Voters::new(&nodes, configurations)
     }
 
-    /// The nodes that have a replica, according to metadata.
+    /// Returns the nodes to which the cluster metadata assigns a replica of this Raft group.
     pub fn nodes(&self) -> Arc<ReplicaNodes> {
         Arc::clone(&self.nodes.read().expect("no holder panics"))
     }
@@ -225,8 +225,8 @@ impl RaftGroup {
         *self.status.borrow()
     }
 
-    /// The Raft term that this replica had on disk when the process started. Elections up to this term are over, so the
-    /// node does not wait for their winners.
+    /// The Raft term that this replica had on disk when the process started. The node treats elections up to this term
+    /// as finished.
     pub fn first_term(&self) -> u64 {
         self.first_term
     }
@@ -235,8 +235,8 @@ impl RaftGroup {
         self.status.clone()
     }
 
-    /// Makes all voters members of the new group and starts its first election. Called on one node,
-    /// once in the group's life.
+    /// Bootstraps a new Raft group: stores its initial voters and starts its first election. Call it once, on only one
+    /// of the group's nodes. A failure, for example because the group is already initialized, is only logged.
     pub async fn initialize(&self) {
         match self.raft.initialize(self.member_ids()).await {
             Ok(()) => {
@@ -247,9 +247,11 @@ impl RaftGroup {
         }
     }
 
-    /// Proposes an entry in `term`. The order of the calls is the order in the log. The returned
-    /// future ends when the entry is applied or the proposal has failed. Fails with `NotLeader` if
-    /// this node does not lead in `term`, and with `Lost` if the outcome is unknown.
+    /// Submits `data` as a new Raft log entry, and returns a future that completes when the entry is applied. Entries
+    /// are appended in the order of the calls.
+    ///
+    /// The future fails with `NotLeader` if this node does not lead in `term`. The call or the future fails with `Lost`
+    /// if it is unknown whether the entry will be committed, as during shutdown.
     pub async fn propose(
         &self,
         data: Bytes,
@@ -315,10 +317,11 @@ impl RaftGroup {
         self.read_index_for(&guard).await
     }
 
-    /// Confirms leadership and returns the Raft read index, like [`RaftGroup::read_index`]. Use it if you already hold
-    /// a `CallGuard`, because taking a second one can deadlock.
+    /// Confirms that this node leads, and returns the log index that must be applied before a linearizable read. Fails
+    /// with `NotLeader` if leadership is not confirmed, and with `Lost` on a timeout or shutdown.
     ///
-    /// Fails with `NotLeader` if leadership is not confirmed, and with `Lost` on a timeout or shutdown.
+    /// Use this if you already hold a `CallGuard`, the lock that delays the Raft group's shutdown.
+    /// [`RaftGroup::read_index`] would take that lock again, which can deadlock.
     pub async fn read_index_for(&self, _guard: &CallGuard<'_>) -> Result<u64, WriteError> {
         let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         let read = tokio::time::timeout(RPC_TIMEOUT, read).await;
@@ -366,8 +369,8 @@ impl RaftGroup {
         applied.map_or(0, |id| id.index())
     }
 
-    /// Waits until `count` of [`Self::replicas`] have the entry at `index`. Returns `None` if the
-    /// group shuts down first. This node must lead the group and already have the entry.
+    /// Waits until at least `count` replicas, including this node's, have the log entry at `index`. Returns `None` if
+    /// the Raft group shuts down first. This node must be the leader and already have the entry.
     pub async fn wait_matched(&self, index: u64, count: usize) -> Option<()> {
         let mut metrics = self.raft.data_metrics();
         loop {
@@ -383,10 +386,10 @@ impl RaftGroup {
         }
     }
 
-    /// Removes the Raft log entries up to `upto`, which must be the last entry of a closed segment.
+    /// Asks openraft to remove the log entries up to `upto`, which must be the last entry of a closed segment.
     ///
-    /// openraft requires a snapshot before a purge. The state that was saved when the segment was closed serves as that
-    /// snapshot.
+    /// First waits for a snapshot at `upto`, which openraft requires. The snapshot reuses the state that was saved when
+    /// the segment was closed. If the wait times out, nothing is removed and no error is reported.
     pub async fn purge(&self, upto: LogPosition) {
         *self.next_snapshot.lock().expect("no holder panics") = Some(upto);
         drop(self.raft.trigger().snapshot().await);
@@ -403,7 +406,8 @@ impl RaftGroup {
         self.tasks.spawn(task);
     }
 
-    /// Waits until no call into openraft is in progress, then stops the group. Keeps its files.
+    /// Stops this node's replica of the Raft group, once the running calls into openraft have finished. Its files stay
+    /// on disk. A shutdown error is only logged.
     pub async fn shutdown(&self) {
         self.closing.store(true, Ordering::Relaxed);
         *self.open.write().await = AcceptsCalls::No;

@@ -29,7 +29,8 @@ use crate::node::storage::LogPosition;
 pub const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl RaftGroup {
-    /// Runs a pre-vote, and starts an election if a majority of the voters grants it within `timeout`.
+    /// Tries to make this replica the Raft leader. It first asks the voters whether they would vote for it (a
+    /// pre-vote). It starts an election only if a majority agrees within `timeout`, and otherwise does nothing.
     pub async fn campaign(&self, timeout: Duration) {
         let before = self.status();
         let supported = self.has_support(timeout).await;
@@ -39,7 +40,8 @@ impl RaftGroup {
         }
     }
 
-    /// Raises the term and starts an election without a pre-vote.
+    /// Raises the term and starts a Raft election at once. Skips the pre-vote, which would first check that this
+    /// replica can win. Does not wait for the result. Only logs a warning if Raft has stopped.
     pub async fn start_election(&self) {
         self.elections.count_campaign();
         tracing::info!(group = %self.id, "starting an election");
@@ -74,10 +76,10 @@ impl RaftGroup {
         true
     }
 
-    /// Passes a vote request to openraft, which responds once the vote is durable. Fails if openraft has stopped.
+    /// Answers a candidate's Raft vote request, once the vote is durable. Fails if openraft has stopped.
     ///
-    /// Meanwhile this node rejects pre-votes and does not campaign. Its campaign would start in the next term and
-    /// depose the leader that it has just voted for.
+    /// During the call, this node rejects pre-votes and starts no election. A new election would raise the term and
+    /// depose the leader that this node has just voted for.
     pub async fn vote(
         &self,
         request: VoteRequest<TypeConfig>,

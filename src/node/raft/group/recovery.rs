@@ -70,7 +70,8 @@ impl RaftGroup {
         }
     }
 
-    /// Whether this replica is a voter and has every entry that it ever acknowledged.
+    /// Whether this replica may start a Raft election. It must be a voter with a non-empty log, and must still have
+    /// every entry that it ever acknowledged.
     pub fn can_campaign(&self) -> bool {
         // Right after the start, openraft has not published the log's membership yet.
         let is_voter = || self.is_voter() || self.members().entry.is_none();

@@ -166,9 +166,10 @@ impl AggregationRequest {
     }
 }
 
-/// Merges the partial aggregation results `parts` into one; `None` if there are none. `requested` is the request's
-/// `aggs` JSON, and `at` selects the length to which term lists are cut. Fails if `requested` cannot be parsed, a part
-/// cannot be decoded, or a memory or bucket limit is exceeded.
+/// Merges partial results of a search's aggregations into one. Returns `None` if `parts` is empty. `requested` is the
+/// request's `aggs` JSON. `at` selects how many buckets a `terms` aggregation keeps.
+///
+/// Fails if `requested` cannot be parsed, a part cannot be decoded, or a memory or bucket limit is exceeded.
 pub fn joined(
     parts: Vec<SerializedAggregations>,
     requested: &Value,

@@ -34,8 +34,8 @@ const STEP: usize = size_of::<IntermediateHistogramBucketEntry>();
 /// Maximum bytes of the sketch (approximate counter) of a `cardinality` aggregation.
 const SKETCH: usize = 2 << 10;
 
-/// Returns a copy of the aggregation request `asked` with higher bucket limits. Each `terms` aggregation gets as many
-/// buckets as fit into its share of `room` bytes.
+/// Returns a copy of the aggregation request `asked` with higher bucket limits, so that merged `terms` counts are more
+/// accurate. `room` is the memory for all buckets in bytes, and is divided among the aggregations.
 pub fn widened(asked: &Value, room: usize) -> Value {
     let Value::Object(named) = asked else {
         return asked.clone();

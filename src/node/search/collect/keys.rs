@@ -37,8 +37,8 @@ struct ValueColumn {
 }
 
 impl SortKeyReader {
-    /// Reads the columns for a sort order. An empty order means descending score. Fails if a field is not
-    /// sortable or a column cannot be read.
+    /// Creates a reader for the values by which the search hits in `segment` are sorted. If `sort` is empty, hits are
+    /// sorted by descending score. Fails if a field is not sortable or its values cannot be read.
     pub fn of(sort: &[SortCriterion], segment: &SegmentReader) -> Result<Self, SearchError> {
         let offsets = segment.fast_fields().i64("offset");
         let source = |by: &SortCriterion| Ok((SortKeySource::of(&by.key, segment)?, by.order));
@@ -58,8 +58,8 @@ impl SortKeyReader {
         keys.any(|(source, _)| matches!(source, SortKeySource::Score))
     }
 
-    /// Converts a relevance score into a sort value: the class `Number`, and a `u64` that sorts in the same order as
-    /// the score.
+    /// Encodes a search hit's relevance score for sorting. Returns the type tag for numbers, and a `u64` that sorts in
+    /// the same order as the score.
     pub fn score(score: Score) -> (ValueClass, u64) {
         (ValueClass::Number, f64::from(score).to_u64())
     }

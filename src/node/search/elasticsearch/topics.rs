@@ -22,8 +22,8 @@ pub struct MissingTopicsPolicy {
 }
 
 impl MissingTopicsPolicy {
-    /// Reads `ignore_unavailable` and `allow_no_indices`. Fails if one is not a boolean, or on an unsupported
-    /// `expand_wildcards`.
+    /// Reads from the URL parameters whether a request may name topics that do not exist. Fails if `ignore_unavailable`
+    /// or `allow_no_indices` is not a boolean, or if `expand_wildcards` has an unsupported value.
     pub fn of(params: &Params) -> Result<Self, ErrorResponse> {
         match params.get("expand_wildcards") {
             None | Some("open" | "all" | "open,hidden") => {}

@@ -68,7 +68,8 @@ pub enum ShardResponse {
 }
 
 impl NodeRequest {
-    /// Runs the request on this node's own indexes.
+    /// Runs this search request on the local indexes. The response has a result or an error for each requested
+    /// partition.
     pub async fn run(&self, search: &Search) -> NodeResponse {
         let until = Instant::now() + self.within;
         let mut permit = None;
@@ -204,10 +205,10 @@ fn found(
 }
 
 impl NodeResponse {
-    /// Encodes this search response for the requesting node. If it exceeds `MAX_BYTES`, the returned bytes hold an
-    /// error response instead.
+    /// Encodes this search response for the requesting node. A response over 4 MiB is replaced by an error response,
+    /// because it would block the connection.
     ///
-    /// Large responses are encoded on a thread of `search`. Fails if no thread is free before `until`.
+    /// Large responses are encoded in the thread pool of `search`. Fails if no thread is free before `until`.
     pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, PeerError> {
         let mut responses = self.responses.iter().flatten();
         let is_small = responses.all(|response| match response {

@@ -109,9 +109,11 @@ impl Search {
         })
     }
 
-    /// Returns the index statistics of each shard. `request` is [`ShardRequest::Stats`], or
-    /// [`ShardRequest::FreshStats`] to index the latest records first. A shard fails if its leader is unknown, returns
-    /// an error, or does not respond by `until`.
+    /// Requests the search index statistics of each shard (partition) from its leader. A shard's result is an error if
+    /// its leader is unknown, returns an error, or does not respond by `until`.
+    ///
+    /// Pass [`ShardRequest::Stats`] to describe the index as it is, or [`ShardRequest::FreshStats`] to index the latest
+    /// records first.
     pub async fn index_stats(
         &self,
         shards: &[Shard],
@@ -125,9 +127,11 @@ impl Search {
         })
     }
 
-    /// Fetches the documents for one page of search hits, by the deadline `until`. The keys of `wanted` are indexes
-    /// into `shards`. Failed shards are listed in the result. Fails with `TooMuch` if the page exceeds [`PAGE_BYTES`]
-    /// or a shard's limit.
+    /// Fetches the documents for one page of search hits. `wanted` says which documents to get from each partition,
+    /// keyed by its index in `shards`. Partitions that fail or miss the deadline `until` are listed in the result.
+    ///
+    /// Fails with `TooMuch` if the documents exceed the size limit of a page ([`PAGE_BYTES`]) or of one partition's
+    /// response.
     pub async fn fetch_page(
         &self,
         shards: &[Shard],

@@ -54,9 +54,9 @@ pub enum IndexedParts {
     Metadata,
 }
 
-/// Indexes the records at `plan.offsets` into a new split (a part of the search index) in an empty directory. Stops
-/// early after `plan.most` records, or when it uses `FULL` bytes of memory. Fails if the log cannot be read or the
-/// index cannot be written.
+/// Builds a split (a part of the search index) from the records at `plan.offsets`. `directory` must be empty. Stops
+/// early after `plan.most` records, or when the index writer uses 40 MiB of memory. Fails if the log cannot be read or
+/// the index cannot be written.
 pub fn build(
     directory: impl Into<Box<dyn Directory>>,
     plan: SplitPlan,

@@ -7,7 +7,8 @@ use tantivy::tokenizer::{Token, TokenStream, Tokenizer};
 /// `ignore_above`. tantivy's own length filter is not used, because it counts bytes.
 const LONGEST: usize = 256;
 
-/// Whether the text is short enough for a keyword column: at most `LONGEST` characters.
+/// Whether `text` is short enough to be indexed as one keyword, for sorting, aggregations and exact matches. The limit
+/// is `LONGEST` characters.
 pub fn fits_column(text: &str) -> bool {
     text.len() <= LONGEST || text.chars().nth(LONGEST).is_none()
 }

@@ -114,8 +114,8 @@ impl PartitionIndex {
         retry.record_attempt("index the records", error.map(|error| (self.group, error)));
     }
 
-    /// Marks the index splits as suspect, because a search could not read them. The next indexing
-    /// pass verifies the checksums on disk and rebuilds damaged splits.
+    /// Requests an integrity check of this search index. Call it when a search cannot read the index. The next indexing
+    /// pass verifies the checksums on disk and rebuilds the damaged parts.
     pub fn mark_suspect(&self) {
         self.is_suspect.store(true, Ordering::Relaxed);
     }
@@ -156,17 +156,18 @@ impl PartitionIndex {
         self.split_set().missing(self.log.log_start()..below).start
     }
 
-    /// Length of the first range of offsets before `below` that is not indexed; 0 if all are indexed.
+    /// Returns how many offsets before `below` still have to be indexed, or 0 if none. If the search index has several
+    /// gaps, counts only the first.
     pub fn missing(&self, below: i64) -> u64 {
         let missing = self.split_set().missing(self.log.log_start()..below);
         u64::try_from(missing.end - missing.start).unwrap_or(0)
     }
 
-    /// Loads the search index's splits (its parts on disk) that contain only offsets before `below`. `guard` is the
-    /// indexing lock, and remembers whether they are loaded.
+    /// Loads the search index from disk on the first call, and again after a search has had a read error. `guard` is
+    /// the indexing lock.
     ///
-    /// Loading happens on the first call, and again after a search could not read a split. Every call also deletes the
-    /// splits before the log start offset.
+    /// The index is stored in parts called splits. Loading discards a split that is unreadable, does not match the log,
+    /// or has offsets at or after `below`. Every call also deletes the splits before the log start offset.
     pub fn prepare(&self, guard: &mut IndexingGuard, below: i64) {
         if self.is_suspect.swap(false, Ordering::Relaxed) {
             tracing::error!(group = %self.group, "a search could not read a split; checking all splits");
@@ -184,9 +185,9 @@ impl PartitionIndex {
         discard(&expired);
     }
 
-    /// Indexes the next unindexed records before offset `below` into a new split (a part of the index). The split is
-    /// built on disk if at least `CHUNK` records are waiting, and otherwise in memory. If all records are indexed,
-    /// updates one split that log compaction has made stale.
+    /// Adds the next records before the offset `below` to the search index. They form a new split (a part of the
+    /// index), which is built on disk for a large backlog and otherwise in memory. If all records are indexed, updates
+    /// one split that log compaction has made stale.
     ///
     /// Returns `false` if there was nothing to do. Fails if the log cannot be read or the split cannot be built.
     pub fn advance(&self, guard: &mut IndexingGuard, below: i64) -> Result<bool, IndexError> {
@@ -280,8 +281,10 @@ impl PartitionIndex {
         Ok(Split::seal((&build_dir, &self.home), self.group, content)?)
     }
 
-    /// Indexes the records before offset `below` that are not indexed yet, so that a search can find them. Stops at the
-    /// deadline `until`. A backlog of `CHUNK` or more records is left to the indexing thread. Errors are only logged.
+    /// Indexes the newest records before offset `below`, so that a search can find them. Stops at the deadline `until`,
+    /// or at the first error, which is logged.
+    ///
+    /// A backlog of 20,000 or more records is left to background indexing, because the search would wait too long.
     pub fn catch_up(&self, guard: &mut IndexingGuard, below: i64, until: Instant) {
         self.prepare(guard, below);
         // A longer backlog is left to the indexing thread, because the search would wait too long.
@@ -297,8 +300,8 @@ impl PartitionIndex {
         }
     }
 
-    /// Runs one merge of splits (index segments), into memory or to disk. Returns `false` if no merge is
-    /// due. Fails if a split cannot be read or written.
+    /// Merges several splits (parts of the search index) into one larger split. Returns `false` if no merge is due.
+    /// Fails if a split cannot be read or written.
     pub fn tidy(&self) -> Result<bool, IndexError> {
         let Some((run, storage)) = self.split_set().next_merge() else {
             return Ok(false);
@@ -337,7 +340,8 @@ impl PartitionIndex {
         young.map(|split| split.bytes()).sum()
     }
 
-    /// The size of the index and its lag behind `below`, the offset after the last committed record.
+    /// Returns the size of the search index, and how far indexing lags behind the log. `below` is the offset after the
+    /// last committed record.
     pub fn stats(&self, below: i64) -> IndexStats {
         let splits = self.splits();
         let sealed = splits.iter().filter(|split| split.is_sealed());

@@ -237,7 +237,8 @@ impl Split {
         }
     }
 
-    /// Deletes the index split from disk. Running searches can still read its open files.
+    /// Deletes this split (a part of the search index) from disk. A failure is only logged. Running searches can still
+    /// read its open files.
     pub fn discard(&self) {
         if let Some(home) = &self.home
             && let Err(error) = remove(home)

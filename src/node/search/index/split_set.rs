@@ -47,8 +47,8 @@ impl SplitSet {
         );
     }
 
-    /// The first part of `wanted` that no index split covers. If there is none, an empty range at
-    /// the end of `wanted`.
+    /// Returns the first range of offsets in `wanted` that is not in the search index yet. If all are indexed, returns
+    /// an empty range at the end of `wanted`.
     pub fn missing(&self, wanted: Range<i64>) -> Range<i64> {
         let (mut next, mut end) = (wanted.start, wanted.end.max(wanted.start));
         for split in &self.splits {
@@ -73,10 +73,11 @@ impl SplitSet {
         self.splits.retain(|split| split.is_sealed());
     }
 
-    /// Chooses the next splits to merge, and where to store the result. `None` if no merge is due.
+    /// Chooses which adjacent splits (parts of the search index) to merge next, and whether the result goes to memory
+    /// or disk. Returns `None` if no merge is due.
     ///
-    /// Adjacent in-memory splits are merged to disk once they have `YOUNG` records or a later split exists. Otherwise,
-    /// `FACTOR` adjacent splits of similar size are merged.
+    /// In-memory splits have priority. They are merged to disk once they hold 20,000 records (`YOUNG`) or are no longer
+    /// the newest. Otherwise, eight (`FACTOR`) splits of similar size are merged.
     pub fn next_merge(&self) -> Option<(Vec<Arc<Split>>, SplitStorage)> {
         let end = self.splits.last()?.content().end;
         let is_due = |run: &&[Arc<Split>]| {
@@ -117,8 +118,10 @@ impl SplitSet {
             .chunk_by(move |a, b| a.content().end == b.content().first && alike(a, b))
     }
 
-    /// Replaces the splits (parts of the search index) in `run` by `with`, the result of merging them. Returns the
-    /// splits to delete: normally `run`, but `with` if one of its sources was removed during the merge.
+    /// Replaces merged splits (parts of the search index): `run` holds the inputs of the merge, and `with` is its
+    /// result. Returns the splits that the caller should delete, normally those in `run`.
+    ///
+    /// If an input was removed during the merge, changes nothing and returns `with`.
     pub fn replace(&mut self, run: &[Arc<Split>], with: Arc<Split>) -> Vec<Arc<Split>> {
         let is_one = |split: &Arc<Split>| run.iter().any(|old| Arc::ptr_eq(old, split));
         let present = self.splits.iter().filter(|split| is_one(split)).count();
@@ -148,8 +151,10 @@ pub fn create_build_dir(home: &Path, what: &str) -> io::Result<PathBuf> {
     Ok(build_dir)
 }
 
-/// Opens the splits (parts of a partition's search index) in the directory `home`. Deletes splits that are invalid,
-/// incomplete or rejected by `is_of_this_log`. Their records are indexed again later.
+/// Opens the splits (parts of a partition's search index) in the directory `home`. Returns an empty list if `home` is
+/// missing or unreadable.
+///
+/// Deletes splits that cannot be opened or that `is_of_this_log` rejects. Their records are indexed again later.
 pub fn read(
     home: &Path,
     group: GroupId,

@@ -99,8 +99,8 @@ impl FieldPath {
         self.field
     }
 
-    /// Whether the field is in the JSON document, where values can have any type. All other fields
-    /// are text.
+    /// Whether this search field is inside the record's JSON value. Such a field can hold any JSON type; all other
+    /// fields hold text.
     pub fn is_document(&self) -> bool {
         self.field == FIELDS.doc
     }
@@ -133,8 +133,10 @@ impl FieldPath {
         }
     }
 
-    /// Returns the field's unescaped JSON path, or `None` if it has no path. Look this path up in the index field named
-    /// `long` to find documents whose value was too long to index as a keyword.
+    /// Returns this field's unescaped JSON path, or `None` if it has no path.
+    ///
+    /// Use it to find values that were too long to index as keywords. The search index lists their paths in a field
+    /// named `long`.
     pub fn long(&self) -> Option<String> {
         self.path.as_ref().map(|path| path.replace("\\\\", "\\"))
     }

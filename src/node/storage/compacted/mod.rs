@@ -117,7 +117,8 @@ impl LogView {
         last.map_or(self.log_start, |segment| segment.end_offset)
     }
 
-    /// Adds a compacted segment. Returns the segments that it replaces.
+    /// Adds `new`, a segment written by log compaction. Removes and returns the older compacted segments that end
+    /// within its offset range.
     pub fn compact(&mut self, new: Segment) -> Vec<Segment> {
         let is_replaced = |old: &mut Segment| {
             new.base_offset < old.end_offset && old.end_offset <= new.end_offset
@@ -128,18 +129,19 @@ impl LogView {
         replaced
     }
 
-    /// Removes and returns the compacted segments before `log_start`. Also records that tombstones before the offset
-    /// `tombstones_upto` are gone.
+    /// Removes and returns the compacted segments before the offset `log_start`. Also records that tombstones before
+    /// the offset `tombstones_upto` are gone.
     ///
-    /// Keeps the last compacted segment while the Raft log still covers its offsets. Otherwise clients would read the
-    /// uncompacted records again.
+    /// The last compacted segment stays as long as the Raft log holds the original records for its offsets. Without
+    /// that segment, clients would see records that compaction has removed.
     pub fn trim_compacted(&mut self, log_start: i64, tombstones_upto: i64) -> Vec<Segment> {
         self.tombstones_upto = self.tombstones_upto.max(tombstones_upto);
         let removed = self.trimmed(log_start);
         self.compacted.drain(..removed).collect()
     }
 
-    /// Whether [`Self::trim_compacted`] would remove a segment for this `log_start`.
+    /// Whether [`Self::trim_compacted`] can remove a compacted segment because all its records lie before the offset
+    /// `log_start`.
     pub fn can_trim_compacted(&self, log_start: i64) -> bool {
         self.trimmed(log_start) > 0
     }
@@ -153,13 +155,16 @@ impl LogView {
 }
 
 impl GroupLog {
+    /// Returns the offsets up to which this log is to be compacted. The leader chooses them, so that all replicas
+    /// remove the same records.
     pub fn compaction_plan(&self) -> CompactionPlan {
         self.inner.lock().plan
     }
 
-    /// Sets the compaction plan, in memory only. After a restart, the state machine restores it from a snapshot.
+    /// Sets the offsets up to which compaction may remove old records and tombstones. These offsets never decrease,
+    /// because a replica may already have compacted up to them.
     ///
-    /// The plan's offsets never decrease, because a replica may already have compacted up to them.
+    /// This changes only memory. After a restart, the plan is restored from a Raft snapshot.
     pub fn set_compaction_plan(&self, plan: CompactionPlan) {
         let last = &mut self.inner.lock().plan;
         *last = CompactionPlan {
@@ -175,8 +180,8 @@ impl GroupLog {
         wanted.min(self.shared().segment_bytes)
     }
 
-    /// How far this replica has compacted its log: the end offset of the compacted records, and the offset before which
-    /// tombstones are removed.
+    /// Returns this replica's compaction progress as two offsets. Records before the first offset are compacted.
+    /// Tombstones before the second offset are removed.
     pub fn compacted_upto(&self) -> (i64, i64) {
         let view = &self.inner.lock().view;
         (view.compacted_end(), view.tombstones_upto)
@@ -192,8 +197,9 @@ impl GroupLog {
         numbers.max().unwrap_or(0)
     }
 
-    /// Finds the sealed segments that are ready for compaction. Stops at the first segment that ends after offset
-    /// `stable` or has a timestamp later than `newest`.
+    /// Returns the end offset and size of the part of the log that is ready for compaction. Only segments that accept
+    /// no more appends count. The part ends before the first segment that extends past the offset `stable`, or has a
+    /// timestamp later than `newest`.
     pub fn dirty(&self, newest: i64, stable: i64) -> DirtyLog {
         let segment_bytes = self.shared().segment_bytes;
         let view = &self.inner.lock().view;

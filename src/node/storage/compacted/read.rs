@@ -36,11 +36,12 @@ impl Reader<'_> {
         Ok(next)
     }
 
-    /// Scans the batch headers in the compacted part of `offsets`, in order, until `is_last` returns true for one.
-    /// Blocks of batches are skipped if `wanted` rejects their largest timestamp.
+    /// Passes the header of each compacted batch in `offsets` to `is_last`, in order, until it returns true. `wanted`
+    /// speeds up searches by time: it gets the largest timestamp of a block of batches, and returns false to skip the
+    /// block.
     ///
-    /// Returns the uncompacted rest of `offsets`, which is in the Raft log. Fails if a segment is damaged or cannot be
-    /// read.
+    /// Returns the part of `offsets` that is not compacted, which the caller must read from the Raft log. Fails if a
+    /// segment is damaged or cannot be read.
     pub fn scan_compacted(
         &self,
         offsets: &Range<i64>,

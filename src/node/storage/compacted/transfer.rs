@@ -79,7 +79,8 @@ impl GroupLog {
         }
     }
 
-    /// Whether another replica is copying the compacted segments: it requested a piece within `COPY_PAUSE`.
+    /// Whether another replica has requested data from this log's compacted segments in the last few seconds.
+    /// Compaction does not start during such a copy.
     pub fn is_being_copied(&self) -> bool {
         let copied_at = self.inner.lock().copied_at;
         copied_at.is_some_and(|at| at.elapsed() < COPY_PAUSE)
@@ -142,8 +143,10 @@ impl GroupLog {
         Ok((copy, copied))
     }
 
-    /// Verifies the compacted segments that were copied from another replica, and keeps them for the next
-    /// [`GroupLog::reset`] to install. Does blocking I/O. Fails if a segment is damaged or the log was removed.
+    /// Verifies compacted segments that were copied from another replica, and sets them aside. They become part of this
+    /// log when [`GroupLog::reset`] next replaces its contents.
+    ///
+    /// Does blocking I/O. Fails on an I/O error, or if a segment is damaged or the log was removed.
     pub fn stage_copy(&self, copy: CompactedSegments) -> io::Result<()> {
         for segment in &copy.segments {
             check_segment(&self.shared().file_cache, self.inner.id, segment)?;

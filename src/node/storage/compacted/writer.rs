@@ -61,9 +61,10 @@ impl<'a> CompactedWriter<'a> {
         }
     }
 
-    /// Appends batches whose largest timestamp is `max_timestamp`. Extends the compacted range to offset `upto`
-    /// (exclusive), which may be past the last batch. Fails if a segment cannot be written, or if the log was reset or
-    /// removed in the meantime.
+    /// Appends record batches that survived compaction to the new segments. `max_timestamp` is their largest timestamp.
+    /// All offsets before `upto` then count as compacted, even those past the last batch.
+    ///
+    /// Fails if a segment cannot be written, or if the log was reset or removed in the meantime.
     pub fn add(&mut self, batches: &[u8], max_timestamp: i64, upto: i64) -> io::Result<()> {
         if upto - self.written_upto > MAX_OFFSETS {
             self.write_gap(upto)?;

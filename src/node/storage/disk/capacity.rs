@@ -86,7 +86,8 @@ impl Capacity {
         Ok(disk_space(&self.root)?.total as i64)
     }
 
-    /// Which writes the remaining disk space still allows.
+    /// Returns how full the disk is, as a level that decides what the node may still store. At the lowest level, it
+    /// stores only Raft votes and metadata.
     pub fn space(&self) -> SpaceLevel {
         *self
             .space

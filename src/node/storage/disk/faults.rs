@@ -41,8 +41,8 @@ mod disabled {
     pub struct Faults;
 
     impl Faults {
-        /// Creates a disk fault injector that does nothing. Normal builds do not read a list of faults from the storage
-        /// directory.
+        /// Creates a disk fault injector that never injects a fault. This is the stub for normal builds, so it ignores
+        /// the storage directory `_root`.
         pub fn of_directory(_root: &std::path::Path) -> Self {
             Self
         }
@@ -132,8 +132,8 @@ mod planted {
             }
         }
 
-        /// Injects the delay or I/O error that a test has configured for the disk operation `what` on `path`. Call this
-        /// before each disk operation.
+        /// Simulates the disk fault that a test has configured for the operation `what` on `path`: blocks for a delay,
+        /// or returns an I/O error. Returns `Ok` if the operation may proceed. Call this before each disk operation.
         pub fn before(&self, what: DiskOperation, path: &str) -> io::Result<()> {
             if what == DiskOperation::Read && !path.starts_with("groups/") {
                 return Ok(());

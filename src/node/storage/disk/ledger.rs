@@ -94,8 +94,8 @@ impl Ledger {
         inner.put(FileSyncState::new(path, NameState::Synced, length))
     }
 
-    /// Records that the file `path` was created and that its directory entry is not synced yet. Fails if this record
-    /// cannot be written.
+    /// Records that the file `path` was created but its directory is not synced yet, so a simulated power loss may
+    /// remove the file. Fails if the ledger file cannot be written.
     pub fn created(&self, path: &str) -> io::Result<()> {
         self.inner()
             .put(FileSyncState::new(path, NameState::Created, 0))
@@ -120,7 +120,8 @@ impl Ledger {
         })
     }
 
-    /// Records that the file is durable with this length. Fails if the ledger cannot be written.
+    /// Records that the file `path` was synced at a size of `length` bytes, so that a simulated power loss keeps that
+    /// data. Fails if the ledger's own file cannot be written.
     pub fn synced(&self, path: &str, length: u64) -> io::Result<()> {
         self.inner().change(path, |slot| {
             slot.dirty = 0..0;
@@ -175,8 +176,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Records that all creations, renames and removals in the directory are durable. Fails if the ledger cannot be
-    /// written.
+    /// Records that the directory `path` was synced. A simulated power loss then keeps the earlier creations, renames
+    /// and removals in it. Fails if the ledger file cannot be written.
     pub fn directory_synced(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let children: Vec<String> = (inner.slots.iter().flatten())

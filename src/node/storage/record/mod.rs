@@ -195,8 +195,8 @@ impl WalRecordHeader {
         })
     }
 
-    /// Reads the batch number without verifying the checksum, for a fast search for headers. `None` if
-    /// `bytes` is shorter than a header.
+    /// Reads the write batch's sequence number from the header at the start of `bytes`. Skips the checksum, so that
+    /// recovery can scan a file for headers quickly. Returns `None` if `bytes` is shorter than a header.
     pub fn batch_seq(bytes: &[u8]) -> Option<u64> {
         bytes
             .get(..HEADER)
@@ -455,8 +455,8 @@ impl EntryKind {
         }
     }
 
-    /// Returns the number of bytes that an entry with `payload` bytes takes in the segment's data file. Blank and
-    /// membership entries take none.
+    /// Returns how many bytes a Raft entry of this kind takes in a segment's data file. That is the size `payload`, or
+    /// 0 for Raft's own entries (no-ops and membership changes).
     pub fn data_len(self, payload: u64) -> u64 {
         match self {
             Self::Data | Self::Control | Self::Seal => payload,

@@ -69,8 +69,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Tries to repair a log by purging damaged segments that already have a compacted replacement. Returns true if
-    /// segments were purged and the rest of the log is intact. Fails on an I/O error.
+    /// Tries to repair the log of the Raft group `id` by removing damaged segments that compaction has already copied.
+    /// Returns `true` if segments were removed and the rest of the log is intact. Fails on an I/O error.
     pub fn purge_damaged(&mut self, id: GroupId) -> io::Result<bool> {
         let view = &self.segment_writer.groups[&id].view;
         let Some(compacted) = view.compacted.last() else {

@@ -38,9 +38,10 @@ pub struct WalEnd {
 }
 
 impl Recovery {
-    /// Returns the position at which writing to the write-ahead log resumes after a restart. `end` is where the log's
-    /// valid part ends. If it ends there because of corruption and not an interrupted write, first salvages what it
-    /// can. Fails on an I/O error.
+    /// Returns the position at which the write-ahead log continues after a restart. Fails on an I/O error.
+    ///
+    /// `end` is the end of the log's valid records. An interrupted write after `end` is discarded. If the log is
+    /// corrupt there instead, first salvages as much data as possible.
     pub fn classify_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
         let found = self.reader.headers_after(end.wal_position, newest)?;

@@ -110,8 +110,11 @@ impl WalReader {
         }))
     }
 
-    /// Scans the write-ahead log after `wal_position` and returns the record headers in order. Ignores write batches
-    /// with a sequence number above `newest`. Fails if a file cannot be read.
+    /// Returns the record headers that follow `wal_position` in the write-ahead log, in order. Fails if a file cannot
+    /// be read.
+    ///
+    /// Each header has the sequence number of the write that stored it. `newest` is the highest plausible number;
+    /// headers above it are ignored.
     pub fn headers_after(
         &mut self,
         wal_position: WalPosition,

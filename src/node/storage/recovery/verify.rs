@@ -80,7 +80,8 @@ pub fn first_damage<'a>(
     Ok(None)
 }
 
-/// Checks a segment that does not belong to a log yet. Fails if it is damaged or cannot be read.
+/// Reads one segment of the Raft group `id` from disk and verifies it. This also works for a segment that was just
+/// copied from another replica. Fails if it is damaged or cannot be read.
 pub fn check_segment(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -91,9 +92,10 @@ pub fn check_segment(
     check.run(ROWS_AT_ONCE).1
 }
 
-/// Truncates a log before its first damaged entry. Returns the damaged segment and all later ones. If the
-/// damaged segment begins with valid entries, it stays in the log, so the caller must not delete its files.
-/// An I/O error means that the disk failed.
+/// Removes the first damaged entry and all later ones from the log `view`. Returns the affected segments, or none if
+/// the log is intact. Fails on a disk I/O error.
+///
+/// The first returned segment stays in the log if it begins with valid entries. The caller must then keep its files.
 pub fn truncate_damaged(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -111,7 +113,8 @@ pub fn truncate_damaged(
     Ok(rest)
 }
 
-/// Whether an error means that a file is damaged, and not that the disk failed.
+/// Whether `error` means that a file is missing, truncated or corrupt. Callers treat any other error as a failure of
+/// the disk itself.
 pub fn is_damage(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -247,8 +250,8 @@ pub struct SyncEvidence {
     pub number: u64,
 }
 
-/// Scans a Raft group's segment files during recovery. Returns the highest segment number, and the number of the newest
-/// WAL batch that the index files show as synced. Fails on an I/O error.
+/// Scans the segment files of the Raft group `id` to learn how far its log was written before a restart. Returns the
+/// highest segment number, and the newest write-ahead log batch that is known to be synced. Fails on an I/O error.
 pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
     let directory = directory(id);
     let mut evidence = SyncEvidence::default();

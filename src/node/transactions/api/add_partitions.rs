@@ -89,9 +89,11 @@ fn client_error(version: i16, error: ResponseError) -> ResponseError {
     error
 }
 
-/// Adds the requested partitions to a transaction or, with `verify_only`, checks that they are already part of it.
-/// `shard` is the transaction's coordinator. Returns an error code for each partition, suited to the request's
-/// `version`.
+/// Adds partitions to a transaction (AddPartitionsToTxn). If `transaction.verify_only` is set, only checks that they
+/// were already added (KIP-890). Returns an error code for each partition.
+///
+/// `shard` is the transaction's coordinator. `version` is the request's API version, which decides the error codes that
+/// the client understands.
 pub async fn add<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,
@@ -214,7 +216,8 @@ fn producer(transaction: &AddPartitionsToTxnTransaction) -> Producer {
     }
 }
 
-/// Fails with the first partition error in the response, ignoring `OperationNotAttempted`.
+/// Returns the first partition error in `response`, or `Ok` if there is none. Skips `OperationNotAttempted`, which only
+/// means that another partition failed.
 pub fn first_error(response: &AddPartitionsToTxnResponse) -> PartitionResult {
     let topics = response.results_by_transaction.iter();
     let topics = topics.flat_map(|transaction| &transaction.topic_results);

@@ -19,8 +19,8 @@ use crate::node::transactions::coordinators::CoordinatorLookup;
 use crate::node::transactions::records::{self, TransactionValue};
 use crate::node::transactions::table::TransactionTable;
 
-/// Returns the state of each transaction in a DescribeTransactions request, or an error code for it. `shard` finds the
-/// coordinator of a transactional id.
+/// Handles DescribeTransactions (KIP-664): returns the state of each requested transaction, or an error code for it.
+/// `shard` finds the coordinator of a transactional id.
 pub async fn describe<L: StateLog>(
     shard: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DescribeTransactionsRequest,
@@ -63,8 +63,9 @@ async fn try_describe<L: StateLog>(
         .with_topics(topics.collect()))
 }
 
-/// Lists the transactions that match the filters in `request`. `shards` are the transaction coordinators on this node;
-/// transactions that other nodes coordinate are not listed.
+/// Responds to ListTransactions (KIP-664) with the transactions that this node coordinates and that match the request's
+/// filters. `shards` are this node's transaction coordinators. The response has an error code if one of them is still
+/// loading, or if the id pattern is invalid.
 pub async fn list<L: StateLog>(
     shards: Vec<Arc<CoordinatorShard<TransactionTable, L>>>,
     request: ListTransactionsRequest,

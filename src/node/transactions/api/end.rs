@@ -30,8 +30,9 @@ pub struct EndContext {
 }
 
 impl EndContext {
-    /// Collects the metadata for EndTxn. Allocates a new producer id if the producer's epochs are exhausted. Fails
-    /// with `CoordinatorNotAvailable` if a request to the metadata leader gets no response.
+    /// Gets the cluster metadata that is needed to serve an EndTxn request. From version 5 on, also allocates a new
+    /// producer id if the producer has reached the highest epoch (KIP-890). Fails with `CoordinatorNotAvailable` if a
+    /// request to the metadata leader gets no response.
     pub async fn of(
         cluster: &Cluster,
         version: i16,
@@ -52,8 +53,9 @@ impl EndContext {
     }
 }
 
-/// Commits or aborts the transaction that an EndTxn request names. `shard` is its coordinator, and `context` comes from
-/// [`EndContext::of`]. An error in either becomes the response's error code.
+/// Commits or aborts a transaction (EndTxn, KIP-98). `shard` is the transaction's coordinator, and `context` holds the
+/// cluster metadata from [`EndContext::of`]. Any failure, including an error in these two arguments, becomes the
+/// response's error code.
 pub async fn handle<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,

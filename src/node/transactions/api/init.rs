@@ -15,8 +15,8 @@ use crate::node::transactions::transaction::{Initialization, Producer, Transacti
 const FENCED: i16 = 4;
 
 impl TransactionCoordinators {
-    /// Returns the producer id and epoch that a transactional producer must use from now on (InitProducerId). Fails if
-    /// no producer id can be allocated or the transaction coordinator rejects the request.
+    /// Handles InitProducerId for a transactional producer (KIP-98): returns the producer id and epoch that it must use
+    /// from now on. Fails if no producer id can be allocated or the transaction coordinator rejects the request.
     pub async fn init(&self, version: i16, request: &InitProducerIdRequest) -> TransactionResponse {
         let id = request.transactional_id.as_ref();
         let shard = self.hosted.coordinator_for(id.map_or("", |id| id));

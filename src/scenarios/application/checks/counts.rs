@@ -29,11 +29,12 @@ pub fn repeated<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     Some(RuleProblem::Repeated { outputs, repair })
 }
 
-/// Reports the application's output records that have no matching input (for exactly-once rules only), or else those
-/// whose input was aborted.
+/// Reports output records that the application should not have written. If exactly-once processing is expected, first
+/// looks for outputs that match no input record. If that yields nothing, looks for outputs whose input was in an
+/// aborted transaction.
 ///
-/// Returns `None` if there are none, or if the inputs are incomplete or still arriving. An output could then belong to
-/// an input that was not read.
+/// Returns `None` if it finds neither. Also returns `None` if the inputs are incomplete or still arriving, because the
+/// matching input may not have been read.
 pub fn without_input<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let inputs = &matching.inputs;
     if inputs.lacks_records || inputs.unreadable > 0 || !matching.topics.input_ends.is_empty() {

@@ -7,11 +7,12 @@ use super::matching::Matching;
 use super::problem::RuleProblem;
 use crate::supervisor::{Fault, ServiceFault};
 
-/// Finds input records whose offset the application committed too early, before their first output record was acked. A
-/// crash between the two would lose the output. Transactional commits are exempt.
+/// Finds input records whose offset the application committed before their first output record was acked. A crash
+/// between the commit and the ack would lose the output. Transactional commits are exempt. `matching` pairs the inputs
+/// with their outputs.
 ///
-/// `matching` pairs the input records with their outputs. Returns `None` if no early commit is found, or if the
-/// application was killed in such a gap and still wrote the output.
+/// Returns `None` if there are no such records. Also returns `None` if an output survived such a crash, which shows
+/// that the application stores its inputs.
 pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let times = &matching.times;
     let known = matching.pairs().filter(|(inputs, _)| {

@@ -105,8 +105,9 @@ fn has_closed_connection(at: Duration, traffic: &Traffic) -> bool {
     })
 }
 
-/// Returns the reason why the records cannot prove that an application met its input-to-output rule, for example
-/// because there was no input. Returns `None` if the records are sufficient.
+/// Checks whether there is enough data to judge one of the user's `--expect` rules, such as `in -> out`. `matching`
+/// holds the rule with its input and output records. Returns `None` if there is enough, or else the reason, such as an
+/// empty input.
 pub fn check_rule(matching: &Matching<'_>) -> Option<Doubt> {
     let Matching {
         rule,

@@ -118,10 +118,10 @@ impl<'a> Matching<'a> {
         }
     }
 
-    /// Whether two different input records have the same id, so that an output cannot be matched to one of them.
+    /// Whether two different input records have the same id, so that it is unclear which one an output belongs to.
     ///
-    /// If the input topic is another rule's output, records whose ids are all equal count as one record that was
-    /// delivered twice.
+    /// The application may write duplicates to a topic that it also reads. In such a topic, records that agree in all
+    /// their ids count as one record.
     pub fn has_ambiguous_ids(&self) -> bool {
         self.inputs
             .committed

@@ -8,10 +8,11 @@ use std::collections::HashMap;
 use super::matching::Matching;
 use super::problem::{Doubt, Repair, RuleProblem};
 
-/// Checks that the application wrote the outputs for each key in the order of their inputs. Returns the misordered
-/// outputs, or `Undecided` if no key occurs twice.
+/// Checks that the application wrote the outputs for each key in the order of their inputs. Returns a problem if
+/// outputs are out of order, or if order cannot be judged because no key occurs twice.
 ///
-/// Returns `None` if the order is correct, the rule has no `in order`, or some output records could not be read.
+/// Returns `None` if the order is correct, the user's `--expect` rule does not require order, or some output records
+/// could not be read.
 pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if !matching.rule.in_order || matching.outputs.lacks_records {
         return None;

@@ -33,8 +33,8 @@ pub struct StoredRecords<'a> {
 }
 
 impl<'a> StoredRecords<'a> {
-    /// Looks up where unacked records were stored. `traffic` holds the batches that producers sent, and `topics` holds
-    /// the logs to search.
+    /// Finds the records that reached a log although their producer got no ack. `traffic` holds the batches that
+    /// producers sent, and `topics` holds the logs to search.
     pub fn new(traffic: &'a Traffic, topics: &'a Topics) -> Self {
         let wanted: HashSet<_> = traffic
             .batches
@@ -93,12 +93,10 @@ impl<'a> Producer<'a> {
         all
     }
 
-    /// Returns the batches that this producer sent without getting an ack, each with a record count. A record that was
-    /// retried counts only in its last unacked batch. The filter `counts` selects the records to count, by topic and
-    /// digest.
+    /// Returns this producer's unacked batches, each with its number of unacked records. Counts a record only if
+    /// `counts` accepts its topic and hash. A retried record counts only in its last unacked batch.
     ///
-    /// Batches with a count of 0 are left out. So are transactional batches, because their failure also fails the
-    /// commit.
+    /// Omits batches with a count of 0. Also omits transactional batches, because their failure fails the commit too.
     pub fn last_attempts(&self, counts: impl Fn(&(&'a str, u64)) -> bool) -> Vec<BatchPart<'a>> {
         let (mut seen, mut attempts) = (HashSet::new(), Vec::new());
         for batch in self
@@ -175,11 +173,11 @@ impl<'a> Producer<'a> {
         })
     }
 
-    /// Returns this producer's longest wait for an ack on one partition during a fault, and the index of that fault.
-    /// Returns `None` if no wait overlapped a fault.
+    /// Returns this producer's longest wait for an ack during a fault, and the index of that fault. Returns `None` if
+    /// no wait overlapped a fault.
     ///
-    /// Idle time must not count, so a wait starts at the timestamp of the batch that is finally acked. If errors
-    /// preceded that batch, the wait starts with them, because some clients give a retry a new timestamp.
+    /// Waits are measured per partition, from the creation of a batch, so idle time does not count. Some clients give a
+    /// retry a new timestamp, so errors shortly before a batch also count toward its wait.
     pub fn outage(&self) -> Option<(Duration, usize)> {
         let errors = self.traffic.incidents.iter().filter(|incident| {
             incident.client == self.client && incident.kind != IncidentKind::Rebalance

@@ -38,8 +38,10 @@ impl<'a> RecordTimes<'a> {
         times
     }
 
-    /// Returns the offset commit with which the slowest consumer group moved past `record`. Returns `None` until all
-    /// groups on the partition have done so, because any of them may be the one that produces the application's output.
+    /// Returns the offset commit that marked `record` as consumed, or `None` if there is none.
+    ///
+    /// If several consumer groups read the partition, any of them may produce the application's output. So all must
+    /// have committed past `record`, and the slowest group's commit is returned.
     pub fn commit(&self, record: Occurrence<'_>) -> Option<&'a CommittedOffset> {
         let (partition, offset) = (record.partition?, record.offset);
         let groups = self.commits.get(partition)?.values();
@@ -84,7 +86,7 @@ impl<'a> RecordTimes<'a> {
             .then_some(join.at)
     }
 
-    /// The faults that had not ended at the time of a fetch.
+    /// Returns the injected faults that were active at the time of `fetch` or began later.
     pub fn faults_after(&self, fetch: &FetchedRange) -> impl Iterator<Item = &'a FaultPeriod> {
         self.traffic
             .faults

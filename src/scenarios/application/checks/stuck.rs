@@ -14,10 +14,12 @@ use crate::scenarios::application::outcome::Topics;
 use crate::scenarios::application::rule::Side;
 use crate::supervisor::traffic::{IncidentKind, Partition, Traffic};
 
-/// Returns `Stuck` if the consumer with index `client` stopped committing offsets although records were waiting.
-/// Otherwise returns `NotChecked` if no `--expect` rule can cover one of its topics, or else `None`.
+/// Checks whether the consumer with index `client` stopped committing offsets although records were waiting. If so,
+/// returns `Stuck`. Skips the input topics of the user's `--expect` rules, because there the application's output also
+/// shows progress.
 ///
-/// Skips partitions that are the input of a rule, because there the output records also show progress.
+/// If the consumer is not stuck but reads a topic that no rule can check, returns `NotChecked`. Otherwise returns
+/// `None`.
 pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> {
     let Recording {
         traffic, topics, ..
@@ -78,11 +80,11 @@ pub fn readable_since(
     Some(fetch.map_or(traffic.time_of(batch.timestamp_ms), |fetch| fetch.at))
 }
 
-/// Returns how long the latest consumer of `partition` was stuck: its longest fault-free period without progress. Only
-/// time after `since` and after the last commit or rebalance counts.
+/// Returns the longest time that the latest consumer of `partition` was stuck while no fault was active. Measuring
+/// starts at `since`, the last offset commit or the last rebalance, whichever is latest.
 ///
-/// Returns `None` if that period is shorter than `STUCK_AFTER` or than three median commit intervals. Also returns
-/// `None` if the partition was never fetched, or the recording is full.
+/// Returns `None` if the pause could be normal: under 30 seconds, or under three times the median time between commits.
+/// Also returns `None` if the partition was never fetched, or if the traffic recording stopped at its size limit.
 pub fn stall(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<Duration> {
     let reader = traffic
         .fetches

@@ -155,8 +155,8 @@ impl<'a> Feed<'a> {
         )
     }
 
-    /// Sends the queued input records for the service under test. Completes only if sending fails, and stays pending
-    /// otherwise. Cancel safe.
+    /// Sends the queued input records to the application under test. Returns only if sending fails. After a success it
+    /// waits forever, so run it in a `select!`. It is cancel safe.
     pub async fn send(&mut self) -> CrashTestError {
         let sent = match &mut self.command {
             Some(command) => command.run_up_to(self.last).await,

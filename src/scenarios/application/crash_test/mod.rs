@@ -111,8 +111,10 @@ pub struct CrashTest<'a> {
 
 impl<'a> CrashTest<'a> {
     /// Starts a crash test: creates the topics, starts the user's service, and waits until it fetches from the cluster.
-    /// Fails if the topics or their producers cannot be set up, or the service does not start and fetch in time. Also
-    /// fails if a rule's output command already lists results, such as those of an earlier test.
+    /// Fails if one of these steps fails or times out.
+    ///
+    /// The user may give a command that lists the service's output. The start also fails if that command already lists
+    /// results, for example from an earlier test.
     pub async fn start(
         plan: &'a CrashTestPlan,
         handle: &'a ClusterHandle,

@@ -51,8 +51,8 @@ impl ContentTable {
         contents
     }
 
-    /// Looks up what the id `content` stands for: a record value that a producer sent, or one that was read but never
-    /// sent.
+    /// Looks up the record value with the id `content`. The result says whether a producer sent that value, or whether
+    /// it only appeared in a read.
     pub fn kind(&self, content: ContentId) -> ContentKind {
         match (content.0 as usize).checked_sub(self.values.len()) {
             None => ContentKind::Sent(content.0),
@@ -89,8 +89,8 @@ impl ContentTable {
         }
     }
 
-    /// Calls `visit` with each record's offset and the id that this table gives to the record's value. Records that are
-    /// not recognized as the test workload's are visited last.
+    /// Calls `visit` with the offset and content id of each record. Equal values have the same content id. The test
+    /// workload's records come first, followed by unrecognized ones.
     pub fn each(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
         for run in &records.values {
             self.values.pieces(run.range(), |place, count, index| {
@@ -162,8 +162,8 @@ pub struct ValueIndexMap {
 }
 
 impl ValueIndexMap {
-    /// Builds a map that gives each record value id in `runs` an index, counting from 0 without gaps. The ranges in
-    /// `runs` may overlap.
+    /// Assigns consecutive indexes, starting at 0, to the ids of test record values. `runs` lists the ids as ranges,
+    /// which may overlap.
     pub fn new(runs: impl Iterator<Item = ValueRange>) -> Self {
         let mut len = 0;
         let spans = ValueSet::of(runs).0.into_iter().map(|range| {
@@ -197,9 +197,11 @@ impl ValueIndexMap {
         ValueId(span.first + u64::from(index - span.index))
     }
 
-    /// Splits the range of record value ids `run` into pieces that producers either sent entirely or never sent. Calls
-    /// `visit(position in run, length, index)` for each piece. `index` is this map's index of the piece's first value,
-    /// or `None` if it was never sent.
+    /// Looks up a range of record ids, `run`, in this map of the records that producers sent. Calls `visit(start,
+    /// length, index)` for each consecutive piece of sent or unsent ids.
+    ///
+    /// `start` is the piece's position within `run`. `index` is the map's index of the piece's first id, or `None` for
+    /// an unsent piece.
     pub fn pieces(&self, run: ValueRange, mut visit: impl FnMut(u32, u32, Option<u32>)) {
         let (start, end) = (run.0.0, run.0.0 + u64::from(run.1));
         let mut at = start;

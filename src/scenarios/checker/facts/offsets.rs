@@ -23,7 +23,8 @@ pub struct ContentsByOffset {
 }
 
 impl ContentsByOffset {
-    /// Creates a table for about `records` records, starting at offset `first`.
+    /// Creates an empty map from a partition's offsets to record contents. The expected `first` offset and number of
+    /// `records` only tune its memory layout.
     pub fn new(first: i64, records: usize) -> Self {
         Self {
             first,

@@ -172,8 +172,8 @@ fn must_have(facts: &HistoryIndex<'_>, replica: &ReplicaRead, offset: Option<i64
     is_read && offset >= replica.log_start.min(may_expire)
 }
 
-/// Counts how many of `logs` contain each record value that a producer sent. The result has one count per entry of
-/// `facts.sent`. A copy in the wrong partition is not counted.
+/// Counts, for each produced record value, how many of the replica `logs` contain it. The counts are in the order of
+/// `facts.sent`. A value in the wrong partition is not counted.
 pub fn copies<'a>(
     facts: &HistoryIndex<'_>,
     logs: impl Iterator<Item = (TopicPartition, &'a Records)>,

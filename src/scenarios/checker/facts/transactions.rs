@@ -35,7 +35,8 @@ pub enum Visibility {
 }
 
 impl TransactionIndex {
-    /// Indexes the run's transactions: which values each one wrote, and how much of it could be read at the end.
+    /// Builds an index of the transactions in a scenario run. For each transaction, it stores which records were
+    /// written and whether they were readable at the end of the run.
     pub fn new(facts: &HistoryIndex<'_>) -> Self {
         let transactions = &facts.history.transactions;
         if transactions.is_empty() {

@@ -23,8 +23,8 @@ impl Watermarks {
         Some(self.high_watermark - self.last_stable_lag?)
     }
 
-    /// Identifies the replica that reported these watermarks. The result also tells the processes of a restarted node
-    /// apart: it names the one that ran when the request was sent.
+    /// Returns the replica that reported these watermarks, including which process its node was running at the time of
+    /// the request. Reports from before and after a restart thus count as different sources.
     pub fn replica(&self, history: &History) -> ReplicaProcess {
         ReplicaProcess::at(history, self.node, self.partition, self.sent)
     }

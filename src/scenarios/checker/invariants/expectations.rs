@@ -8,8 +8,8 @@ use crate::scenarios::history::{
     Expectation, ExpectationResult, History, NodeChange, NodeEvent, extension,
 };
 
-/// Reports a violation for each assertion (expectation) that the scenario recorded as failed. An assertion that was not
-/// evaluated, or that timed out because the machine was slow, is reported as missing evidence instead.
+/// Adds a violation to `findings` for each failed assertion of the scenario. An assertion that was not evaluated, or
+/// that timed out on a slow machine, counts as inconclusive.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
     for expectation in &history.expectations {

@@ -18,9 +18,9 @@ const OFFSET_OUT_OF_RANGE: i16 = 1;
 const REQUEST_TIMED_OUT: i16 = 7;
 const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
 
-/// Reports high watermarks that decreased, or that are not above an offset that the same broker has
-/// acked. Also reports records above the high watermark, and acked offsets that a broker rejected
-/// as out of range.
+/// Checks the high watermarks that brokers returned, and adds violations to `findings`. A high watermark must never
+/// decrease, and must be above every offset that the same broker has acked. A broker must not return records above it,
+/// or reject an acked offset as out of range.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     regressions(facts, findings);
     decreases(

@@ -11,8 +11,8 @@ use crate::scenarios::checker::facts::{HistoryIndex, Watermarks};
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{Micros, TransactionOutcome};
 
-/// Checks the last stable offsets that brokers returned against the transactions of the test run, and adds each
-/// contradiction to `findings`.
+/// Adds a violation to `findings` for each wrong last stable offset that a broker returned (KIP-98). The correct value
+/// is the first offset of the oldest open transaction, or the high watermark if none is open.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let transactions = transactions(facts);
     // Apache Kafka reads the offsets of a response one after the other, and they may go back.

@@ -18,8 +18,10 @@ const SEQUENCE_ERRORS: [i16; 3] = [45, FENCED, 59];
 /// INVALID_PRODUCER_EPOCH. A transactional producer gets it when a successor has fenced it.
 const FENCED: i16 = 47;
 
-/// Reports records that are stored more often than retries without idempotence can explain. Also reports batches that a
-/// broker rejected although they had the next sequence number.
+/// Reports duplicate records in the partition logs. A producer without idempotence is allowed one copy per send
+/// attempt.
+///
+/// Also reports batches that a broker rejected although their sequence number was correct.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     wrong_rejections(facts, findings);
     let found = facts.sent.iter().filter(|sent| sent.found.is_some());

@@ -10,7 +10,8 @@ use crate::scenarios::checker::facts::{ContentId, ContentKind, HistoryIndex, Uns
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{Micros, ReadAnswer, Records, TopicPartition};
 
-/// Reports each record that was read from a partition although no produce attempt can have stored it there.
+/// Reports phantom records. A record is a phantom if it was read from a partition, but no recorded Produce request
+/// could have written it there.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut reported = HashSet::new();
     for read in &facts.history.reads {

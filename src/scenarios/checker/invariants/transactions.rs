@@ -56,8 +56,8 @@ fn hides(transaction: &Transaction, read: &StableRead) -> Option<&'static str> {
     }
 }
 
-/// Reports committed transactions of which records are missing, and replicas that do not return all
-/// committed records at the end.
+/// Checks that transactions are atomic. Reports each transaction that is only partly visible, or that committed but has
+/// no visible records. Also reports replicas that do not return all committed records at the end of the run.
 pub fn check_atomicity(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for read in &facts.history.stable_reads {
         let Some(why) = &read.unread else { continue };

@@ -39,8 +39,9 @@ impl AckedRecords {
             .map_or(0, |(offset, _)| offset + 1)
     }
 
-    /// Compares a replica's log with the acked records. Returns how many were validly removed, for example by retention
-    /// or compaction. Fails if a record is duplicated, changed, or missing although `removal` does not allow that.
+    /// Checks that a replica's log holds the acked records. `removal` says which records may be missing, for example
+    /// because of retention or compaction. Returns how many were removed that way. Fails if any other record is
+    /// missing, or if a record is duplicated or changed.
     pub fn check(&self, log: &ReplicaLog, removal: Removal) -> Result<usize, Unmet> {
         let mut values = BTreeSet::new();
         if let Some(copy) = log

@@ -95,7 +95,7 @@ impl Operator {
             .await?;
         let coordinator = Connection::open(found.addr, timeout).await?;
         let response = coordinator
-            .call(offsets::question(&id, &self.topic, &[0]), timeout)
+            .call(offsets::fetch_request(&id, &self.topic, &[0]), timeout)
             .await?;
         let returned = offsets::committed(&response, &self.topic)
             .map_err(|code| ErrorCode(code).to_string())?;

@@ -104,7 +104,8 @@ impl Fault {
         matches!(self, Self::Link(_) | Self::Client(_))
     }
 
-    /// Whether the fault happens once, so that there is nothing to heal.
+    /// Whether the fault is a single event without a duration, such as the loss of a disk. Such a fault needs no
+    /// healing.
     pub fn is_instant(&self) -> bool {
         match self {
             Self::Disk(

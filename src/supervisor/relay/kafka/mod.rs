@@ -122,8 +122,8 @@ impl ClientRelays {
         self.faults.subscribe()
     }
 
-    /// Returns a handle to the recorder of Kafka client traffic. It records nothing unless the cluster was started with
-    /// client links, which proxy that traffic.
+    /// Returns a handle to the recorder of Kafka client traffic. It only records if the cluster was started with
+    /// `--client-links`.
     pub fn recorder(&self) -> SharedRecorder {
         self.recorder.clone()
     }

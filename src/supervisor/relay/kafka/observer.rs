@@ -255,11 +255,11 @@ impl Drop for ConnectionObserver {
 }
 
 impl ObservedRequest<'_> {
-    /// Records the outcome of this proxied Kafka request from the broker's `response`, such as errors, produced or
-    /// fetched records, and committed offsets.
+    /// Adds the broker's `response` to the recording of client traffic. This covers errors, produced and fetched
+    /// records, and committed offsets.
     ///
-    /// `positions` tracks the connection's fetch offsets, because requests in a fetch session omit those that have not
-    /// changed.
+    /// `positions` remembers the connection's fetch offsets, because requests in a fetch session (KIP-227) omit
+    /// unchanged ones.
     pub fn answered(mut self, response: &ResponseKind, positions: &mut FetchPositions) {
         let results = result_codes(response);
         let error = results

@@ -50,7 +50,7 @@ impl SharedRecorder {
         })))
     }
 
-    /// Creates a disabled traffic recorder. It acts as if its size limit were already reached, so it stores no traffic.
+    /// Creates a disabled recorder, which stores no client traffic.
     pub fn off() -> Self {
         let recorder = Self::new();
         recorder.lock().bytes = MAX_BYTES;
@@ -132,8 +132,10 @@ impl TrafficRecorder {
         self.activity.partition = Some(partition.clone());
     }
 
-    /// Records a client's fetch. Fetching the same records again does not count as client activity. Fault injection
-    /// waits for activity, so a stuck consumer can be observed without further faults.
+    /// Adds a client's fetch to the traffic recording.
+    ///
+    /// Only a fetch of new records counts as client activity, which fault injection waits for. So a consumer that is
+    /// stuck on the same records triggers no further faults.
     pub fn note_fetch(&mut self, fetch: FetchedRange) {
         let key = (fetch.client, fetch.partition.clone());
         if fetch.records > 0 && self.fetched.get(&key) < Some(&fetch.offsets.end) {
@@ -166,8 +168,9 @@ impl TrafficRecorder {
         }
     }
 
-    /// Counts one use of a transactional id (in InitProducerId) or a group instance id (in JoinGroup). Counts nothing
-    /// once the recording has reached its size limit.
+    /// Counts one use of `id`, a client's transactional id or group instance id. The crash test uses the counts to
+    /// detect an application that reuses an id after a restart. Counts nothing once the traffic recording has reached
+    /// its size limit.
     pub fn note_fencing_id(&mut self, id: &str) {
         self.record(id.len(), |_| {});
         if self.traffic.full_at.is_none() {
@@ -206,7 +209,7 @@ impl TrafficRecorder {
         }
     }
 
-    /// Records that the client fault `id` is used up: it has affected as many requests as its count allows.
+    /// Records that the injected fault `id` has ended because it has affected its configured number of client requests.
     pub fn note_used_fault(&mut self, id: FaultId) {
         self.activity.used_faults.push(id);
     }

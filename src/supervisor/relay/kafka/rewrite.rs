@@ -44,7 +44,8 @@ const LAST_FETCH_WITH_NAMES: i16 = 12;
 /// response for each client that does not read. This is what clients fetch from one partition by default.
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// Lowers the size limit of a fetch to [`FETCH_BYTES`]. Returns whether the request has changed.
+/// Caps the response size that a Fetch request asks for at [`FETCH_BYTES`], because the relay holds each response in
+/// memory. Returns whether it changed `request`.
 pub fn limit_fetch(request: &mut RequestKind) -> bool {
     match request {
         RequestKind::Fetch(fetch) if fetch.max_bytes > FETCH_BYTES => {
@@ -55,8 +56,8 @@ pub fn limit_fetch(request: &mut RequestKind) -> bool {
     }
 }
 
-/// Converts a numeric Kafka API key to an `ApiKey` if the proxy decodes the messages of that API. Returns `None` for
-/// all other APIs.
+/// Returns the Kafka API with the number `key`, if the relay between clients and brokers decodes its messages. Returns
+/// `None` for all other APIs.
 pub fn decoded_api(key: i16) -> Option<ApiKey> {
     DECODED.into_iter().find(|api| *api as i16 == key)
 }
@@ -176,7 +177,8 @@ pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
 /// Injects the error `code` into the parts of a Fetch, Metadata or FindCoordinator response that match `filter`.
 /// Returns whether any part matched.
 ///
-/// These read-only requests still reach the broker, so that fetch sessions stay valid.
+/// The proxy changes the response because blocking a Fetch request would invalidate its fetch session (KIP-227). These
+/// requests are read-only, so they can safely reach the broker.
 pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: i16) -> bool {
     let mut failed = false;
     match response {

@@ -107,7 +107,8 @@ async fn carries_pings(client: &TcpStream, server: &TcpStream) -> bool {
     from_client == [0]
 }
 
-/// Sets the socket options with which a connection always ends in a reset. Fails if `setsockopt` does.
+/// Sets SO_LINGER to 0 on `client`, so that closing the socket sends a TCP reset. Also sets TCP_NODELAY. Fails if an
+/// option cannot be set.
 pub fn prepare(client: &TcpStream) -> io::Result<()> {
     client.set_zero_linger()?;
     client.set_nodelay(true)

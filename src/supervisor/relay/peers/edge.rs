@@ -48,8 +48,9 @@ impl EdgeState {
         self.forward == fault || self.backward == fault
     }
 
-    /// Whether a connection must be closed: a reset fault is active, or the relay has reset its connections since
-    /// this one opened. `resets_at_start` is the relay's reset count at that time.
+    /// Whether the relay must close a connection between two nodes. This is true if a connection reset fault is active,
+    /// or if a reset has happened since the connection opened. Pass the relay's reset count from when it opened as
+    /// `resets_at_start`.
     pub fn ends(&self, resets_at_start: u64) -> bool {
         self.resets != resets_at_start || self.has(LinkEffect::Reset)
     }
@@ -118,7 +119,7 @@ impl Relay {
         Ok((relay, RelayControl(control)))
     }
 
-    /// The address to which the dialing node connects.
+    /// The address on which this relay listens. A node connects to it to reach the peer behind the relay.
     pub fn address(&self) -> SocketAddr {
         self.address
     }

@@ -91,8 +91,10 @@ pub fn greeting(engine: &Engine) -> &'static [u8] {
     }
 }
 
-/// Returns the address that node `from` uses to connect to node `to`, normally a relay, and the bytes that a probe
-/// sends there to get a response. Fails if the configuration of `from` cannot be read, or does not list `to` as a peer.
+/// Returns what is needed to test the link from node `from` to node `to`: the address to connect to, and bytes that
+/// trigger a response. The address is the one that `from` itself uses, normally that of a fault-injecting proxy.
+///
+/// Fails if the configuration of `from` cannot be read, or does not list `to` as a peer.
 pub async fn target(
     dir: &ClusterDir,
     from: NodeId,

@@ -113,8 +113,10 @@ impl Relays {
     }
 }
 
-/// Returns the IP address `127.0.FROM.TO` of the relays (proxies) between two external brokers, such as Apache Kafka
-/// nodes. Each link needs its own address, because such a broker advertises the same port to all peers.
+/// Returns the IP address of the proxy through which node `from` reaches node `to`, such as `127.0.1.2` for nodes 1 and
+/// 2.
+///
+/// External brokers such as Apache Kafka advertise the same port to all peers, so each link needs its own IP address.
 pub fn relay_ip(from: NodeId, to: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, from.0 as u8, to.0 as u8)
 }

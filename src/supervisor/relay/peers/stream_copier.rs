@@ -77,11 +77,10 @@ enum Step {
 }
 
 impl StreamCopier {
-    /// Copies one direction of a relayed connection until the source ends, and applies `fault`, such as a delay, to the
-    /// bytes.
+    /// Copies one direction of a relayed connection until the source ends. `fault` can delay or block the bytes.
     ///
-    /// If a write to the destination fails, this future never completes. The copier of the opposite direction reads
-    /// from that socket and reports the end of the connection, although a fault in that direction can delay the report.
+    /// If a write to the destination fails, this future never completes. The copier of the opposite direction then
+    /// reports the closed connection.
     pub async fn run(&mut self, endpoints: CopyEndpoints<'_>, fault: LinkEffect) -> SourceEnded {
         match fault {
             LinkEffect::Pass => self.pass(endpoints).await,

@@ -69,7 +69,8 @@ impl LogPane {
         &self.filter
     }
 
-    /// Shows the next node's lines; after the last node, those of all nodes.
+    /// Switches the pane to the log of the next node in `nodes`. After the last node, the pane shows the logs of all
+    /// nodes together.
     pub fn next_node(&mut self, nodes: &[NodeId]) {
         self.node = match self.node {
             None => nodes.first().copied(),
@@ -77,8 +78,8 @@ impl LogPane {
         };
     }
 
-    /// Shows only lines that match a regular expression. An expression without capital letters
-    /// ignores case.
+    /// Shows only log lines that match the regular expression `text`. Case is ignored unless `text` has a capital
+    /// letter. An empty or invalid expression turns filtering off.
     pub fn set_filter(&mut self, text: &str) {
         let text: String = text.chars().take(LONGEST).collect();
         let any_case = !text.chars().any(char::is_uppercase);
@@ -89,7 +90,7 @@ impl LogPane {
         };
     }
 
-    /// Arguments of the `chronik-dev` command that shows the same lines.
+    /// Returns the `chronik-dev` arguments that print the same log lines as this dashboard pane, such as `logs 2 -f`.
     pub fn words(&self) -> String {
         let node = self.node.map(|node| format!(" {}", node.0));
         let words = format!("logs{} -f", node.unwrap_or_default());

@@ -43,7 +43,8 @@ pub async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Me
     report(command.command(name.as_str()), status, &outbox).await;
 }
 
-/// Sends the result of a finished command to the dashboard for display.
+/// Sends the result of a finished command to the dashboard for display. The result is dropped if the dashboard has
+/// closed.
 pub async fn report(command: String, status: CommandStatus, outbox: &Sender<Message>) {
     let (at, command) = (time_of_day(), LastCommand { command, status });
     drop(outbox.send(Message::CommandEnded { at, command }).await);

@@ -17,10 +17,10 @@ const REFRESH: Duration = Duration::from_secs(1);
 /// Retry interval while the cluster is not running.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
-/// Forwards the status of the cluster `name` to the dashboard through `outbox`, until `outbox` is closed. Also forwards
-/// the cluster's events if `ownership` says that the cluster was already running.
+/// Sends status updates of the cluster `name` to the dashboard until `outbox` is closed. If the connection to the
+/// supervisor is lost, reports that to the dashboard and reconnects.
 ///
-/// When the connection to the supervisor is lost, sends `Message::Lost` and reconnects.
+/// `ownership` says whether the dashboard started the cluster. If it did not, the cluster's events are sent too.
 pub async fn run(name: ClusterName, ownership: Ownership, outbox: Sender<Message>) {
     loop {
         let Err(error) = forward(&name, ownership, &outbox).await;

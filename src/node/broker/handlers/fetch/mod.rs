@@ -54,9 +54,10 @@ type PartitionResult = Result<FetchPartitionData, ResponseError>;
 /// The replica on this node, or the error for the client.
 type Replica = Result<Arc<Partition>, ResponseError>;
 
-/// Handles Fetch: returns the records of the requested partitions. An incremental fetch gets only the partitions that
-/// have changed. The second result is the memory reserved for the response, or `None` if none was reserved, as for a
-/// rejected request.
+/// Handles Fetch: returns the records of the requested partitions, or error codes. An incremental fetch (KIP-227) gets
+/// only the partitions that have changed.
+///
+/// Also returns the memory reservation for the response, if there is one. A rejected request has none.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -39,11 +39,11 @@ impl FetchPartitionData {
         }
     }
 
-    /// Adds the list of aborted transactions to a `read_committed` fetch that starts at offset `from`.
-    /// `aborted_below(end)` must return the aborted transactions that begin before offset `end`.
+    /// Adds the aborted transactions to the result of a `read_committed` fetch, so that the consumer can skip their
+    /// records (KIP-98). `aborted_below(end)` must list those that begin before offset `end`.
     ///
-    /// Fails with `OffsetOutOfRange` if the log start offset has passed `from`: the list may then be incomplete.
-    /// `log_start` is called last, to detect a deletion that ran during the lookup.
+    /// Fails with `OffsetOutOfRange` if `log_start()` is past the fetch offset `from` after that lookup. Records were
+    /// then deleted, so the list may be incomplete.
     pub fn committed(
         mut self,
         from: i64,
@@ -111,8 +111,11 @@ pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
     })
 }
 
-/// Returns the last common epoch and its end offset if the client's log diverges (KIP-595), otherwise `None`. Fails
-/// with `OffsetOutOfRange` if `end_of_epoch` finds no end offset for the client's last fetched epoch.
+/// Checks whether a fetching client's log has diverged from this replica's (KIP-595). If so, returns the last common
+/// leader epoch and its end offset; otherwise `None`.
+///
+/// `end_of_epoch` looks up that pair for the client's last fetched epoch. Fails with `OffsetOutOfRange` if the lookup
+/// finds no end offset.
 pub fn diverging(
     requested: &FetchPartition,
     end_of_epoch: impl FnOnce() -> (i32, i64),
@@ -129,8 +132,11 @@ pub fn diverging(
     }
 }
 
-/// Whether the fetch can respond without waiting. True if it has `min_bytes` of records or no partitions. Also true if
-/// a partition has an error, a diverging epoch, or more records than were read.
+/// Whether the broker can answer a Fetch request now, instead of waiting for more records. True if `results` has at
+/// least the requested `min_bytes`, or has no partitions.
+///
+/// Also true if waiting would not help: a partition has an error, has diverged from the client's leader epoch, or has
+/// more records than were read.
 pub fn is_complete(request: &FetchRequest, results: &[PartitionResult]) -> bool {
     let wanted = usize::try_from(request.min_bytes).unwrap_or(0);
     let wanted = wanted.min(response_limit(request));
@@ -153,7 +159,8 @@ pub fn record_bytes(results: &[PartitionResult]) -> usize {
     partitions.map(|data| data.records.len()).sum()
 }
 
-/// Moves the request's fetch offsets past the records in `results`, and reduces `min_bytes` by their size.
+/// Updates a waiting Fetch request so that it does not read the records in `results` again. Moves its fetch offsets
+/// past them, and reduces `min_bytes` by their size.
 pub fn advance_past(request: &mut FetchRequest, results: &[PartitionResult]) {
     let wanted = request.min_bytes.min(response_limit(request) as i32);
     request.min_bytes = wanted - record_bytes(results) as i32;

@@ -24,8 +24,8 @@ const IDS: i16 = 13;
 /// The first version whose errors name the current leader (KIP-951).
 const LEADERS: i16 = 16;
 
-/// Builds the response that rejects a whole Fetch request with `error`. In older versions, each requested partition
-/// carries the error code.
+/// Builds the response that rejects a whole Fetch request with `error`. Versions before 7 have no top-level error code,
+/// so there each requested partition gets the error.
 pub fn refused(version: i16, request: &FetchRequest, error: ResponseError) -> FetchResponse {
     if version >= TOP_ERROR {
         return FetchResponse::default().with_error_code(error.code());
@@ -35,8 +35,8 @@ pub fn refused(version: i16, request: &FetchRequest, error: ResponseError) -> Fe
     respond(version, request, results, |_, _| None)
 }
 
-/// Builds a Fetch response from `results`, one per partition in request order. `leader` looks up the current leader of
-/// a partition whose leadership has moved.
+/// Builds a Fetch response from `results`, one per partition in request order. If a partition's leader has changed,
+/// `leader` looks up the new one, so that the response can redirect the client (KIP-951).
 pub fn respond(
     version: i16,
     request: &FetchRequest,

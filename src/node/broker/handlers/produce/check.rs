@@ -60,8 +60,9 @@ pub struct BatchValidator {
 }
 
 impl BatchValidator {
-    /// Checks a batch. Returns it with the timestamps that the topic requires. Fails if the batch is corrupt,
-    /// too large or not allowed in this request, or breaks the topic's rules for keys or timestamps.
+    /// Validates a batch from a Produce request, and returns it with the topic's compression and timestamp type
+    /// applied. Fails if the batch is corrupt, too large or not allowed in this request. Also fails if a record breaks
+    /// the topic's rules for keys or timestamps.
     pub fn check(&self, batch: Bytes, topic: TopicConfigs<'_>) -> Result<Bytes, RejectedBatch> {
         let header = validate_for_append(&batch, topic.max_message_bytes())?;
         self.check_client(&header)?;

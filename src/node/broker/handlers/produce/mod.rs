@@ -71,11 +71,12 @@ pub struct PendingProduce {
     pending: Vec<PendingAppend>,
 }
 
-/// Asks the transaction coordinator to verify the partitions that are new to the transaction (KIP-890).
-/// Returns the producer's transaction state, or an error, for each partition with a transactional batch.
+/// Checks that the transactional batches in `request` belong to an open transaction (KIP-890). Asks the transaction
+/// coordinator about partitions that the transaction has not written to yet. Returns the producer's transaction state,
+/// or an error, for each partition with such a batch.
 ///
-/// Retries for up to [`BUSY_WAIT`] while the previous transaction is still completing, as Apache Kafka does. This
-/// avoids the client's retry backoff of 100 ms.
+/// If the previous transaction is still completing, retries for up to [`BUSY_WAIT`], as Apache Kafka does. That saves
+/// the client its retry backoff of 100 ms.
 pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest) -> Guards {
     let until = Instant::now() + BUSY_WAIT;
     loop {
@@ -112,11 +113,11 @@ pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest)
     }
 }
 
-/// Enqueues the appends of a Produce request, in order, and returns a handle to await their results. Only the
-/// `client_id` `__admin_client` may write to internal topics.
+/// Queues the batches of a Produce request on their partitions, in order. Returns a handle to await each partition's
+/// offset or error. Writes to internal topics are rejected unless `client_id` is `__admin_client`.
 ///
 /// For a transactional request, `guards` must come from [`verify`], which checks that each partition belongs to the
-/// transaction.
+/// transaction (KIP-890).
 pub fn start(
     cx: &HandlerContext,
     client_id: Option<&str>,
@@ -191,8 +192,8 @@ impl HandlerContext {
         self.stats.produced_batches.add(appended as u64);
     }
 
-    /// The leader of a partition, as in Metadata responses, for a client that sent its request to the
-    /// wrong node. `None` if the partition or its leader is unknown.
+    /// Returns a partition's current leader, to redirect a client that sent its request to the wrong node (KIP-951).
+    /// Returns `None` if the partition or its leader is unknown.
     pub fn leader_hint(&self, topic: &str, partition: i32) -> Option<LeaderHint> {
         let image = self.cluster.image();
         let index = u32::try_from(partition).ok()?;

@@ -27,10 +27,11 @@ pub struct Verification {
     pub partitions: Vec<(TopicName, i32)>,
 }
 
-/// Looks up the producer's transaction state for each transactional batch, with `guard(topic, partition, producer_id)`.
+/// Takes a snapshot (a guard) of the producer's transaction state for each transactional batch in `request`, by calling
+/// `guard(topic, partition, producer_id)`. The append later uses it to reject a batch whose transaction has ended.
 ///
 /// Also returns the partitions where the transaction is not open yet, or `None` if there are none. The coordinator must
-/// verify those (KIP-890).
+/// confirm that they belong to the transaction (KIP-890).
 pub fn take_guards(
     request: &ProduceRequest,
     guard: impl Fn(&TopicName, i32, i64) -> Result<TransactionGuard, ResponseError>,
@@ -83,8 +84,9 @@ pub fn reject_unverified(
     }
 }
 
-/// Returns what the transaction coordinator must do for a Produce request of this `version`. For newer versions, it
-/// adds the partition to the transaction. For older ones, it only verifies that the client has added it.
+/// Returns what the transaction coordinator must do before a transactional batch is appended (KIP-890). From Produce
+/// version 12 on, it adds the partition to the transaction. For older versions, it only verifies that the client has
+/// added the partition.
 pub fn partition_check(version: i16) -> PartitionCheck {
     match version {
         ADDS_PARTITIONS.. => PartitionCheck::Add,
@@ -92,8 +94,9 @@ pub fn partition_check(version: i16) -> PartitionCheck {
     }
 }
 
-/// Maps an error of the transaction coordinator to one for a Produce response of this `version`. Temporary errors that
-/// the client would not retry become `NotEnoughReplicas`, which it retries without refreshing metadata.
+/// Converts a transaction coordinator's `error` into one that a client understands in a Produce response of `version`
+/// (KIP-890). Most temporary errors become `NotEnoughReplicas`, because clients retry that error without refreshing
+/// metadata.
 pub fn client_error(version: i16, error: ResponseError) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,

@@ -52,8 +52,10 @@ pub fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
     })
 }
 
-/// Checks each batch of a Produce request, and returns the request with one result per batch. Once the checks have used
-/// up [`MAX_TIME`] or [`MAX_BYTES`], the remaining batches get a retriable error.
+/// Validates each batch of a Produce request, and returns the request with one result per batch.
+///
+/// Decompression can be expensive, so the work for one request is limited by [`MAX_TIME`] and [`MAX_BYTES`]. Batches
+/// beyond either limit get the retriable error `RequestTimedOut`.
 pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> ValidatedRequest {
     let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
     let validator = BatchValidator {
@@ -83,8 +85,11 @@ pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> V
     }
 }
 
-/// Runs [`validate`] on a blocking thread. Use it for compressed batches, which can expand to 64 MiB. On an async
-/// thread, that work could delay pings until the peers consider this node down.
+/// Checks the record batches of a Produce request with [`validate`], on a blocking thread. The result includes the
+/// errors for invalid batches.
+///
+/// Use it for compressed batches, which can expand to 64 MiB. On an async thread, that work could delay pings until the
+/// peers consider this node down.
 pub async fn validate_in_thread(
     cx: &Arc<HandlerContext>,
     version: i16,

@@ -46,8 +46,8 @@ pub struct TransactionGuard {
 }
 
 impl TransactionGuard {
-    /// Whether the producer has an open transaction with this epoch on the partition. If not, the coordinator must
-    /// verify the transaction before a batch is appended.
+    /// Whether the producer has an open transaction with this epoch on the partition. If not, the broker must verify
+    /// the transaction with its coordinator before it appends a batch (KIP-890).
     pub fn is_open(&self, producer_epoch: i16) -> bool {
         self.open_epoch == Some(producer_epoch)
     }
@@ -119,12 +119,12 @@ impl Transactions {
 }
 
 impl ProducerTable {
-    /// Checks whether a transaction marker is new or a duplicate, before it is appended. Fails if its coordinator epoch
-    /// or producer epoch is stale.
+    /// Checks whether a transaction's commit or abort marker (KIP-98) is new or a duplicate. Fails if its coordinator
+    /// epoch or producer epoch is stale.
     ///
-    /// A marker carries the offset of its commit or abort decision in the coordinator's log. That offset identifies a
-    /// duplicate even after the next transaction has begun. A marker with a newer coordinator epoch is never a
-    /// duplicate, because that coordinator may have lost entries and reused their offsets.
+    /// Each marker carries the offset at which the coordinator logged its decision. This offset identifies a duplicate
+    /// even after the next transaction has begun. A marker from a newer coordinator epoch always counts as new, because
+    /// a coordinator may reuse offsets after a data loss.
     pub fn check_marker(&self, marker: &Marker) -> Result<SequenceCheck, ResponseError> {
         let Some(producer) = self.by_id.get(&marker.producer_id) else {
             return Ok(SequenceCheck::Fresh);
@@ -151,8 +151,9 @@ impl ProducerTable {
         self.by_id.get(&producer_id)?.transaction.first_offset
     }
 
-    /// Captures the producer's transaction state. [`Self::check_transaction`] uses the result to detect whether a
-    /// commit or abort marker was written in the meantime.
+    /// Captures the producer's transaction state before the broker verifies the transaction with its coordinator
+    /// (KIP-890). Pass the result to [`Self::check_transaction`], which detects whether the transaction has ended in
+    /// the meantime.
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         let producer = self.by_id.get(&producer_id);
         let open = producer.filter(|producer| producer.transaction.first_offset.is_some());
@@ -162,12 +163,12 @@ impl ProducerTable {
         }
     }
 
-    /// Checks that a producer's transaction state allows it to append a new batch. For a transactional batch, `guard`
-    /// is an earlier snapshot of that state. For any other batch it is `None`.
+    /// Checks that a producer's transaction state lets it append a batch. `guard` is that state at the time when the
+    /// batch's transaction was verified (KIP-890). It is `None` for a non-transactional batch.
     ///
-    /// Fails with the retriable `NotEnoughReplicas` if a commit or abort marker was written since the snapshot, because
-    /// the batch may belong to the next transaction. Fails with `InvalidTxnState` for a non-transactional batch in an
-    /// open transaction.
+    /// Fails with the retriable `NotEnoughReplicas` if the producer has committed or aborted since then, because the
+    /// batch may belong to the next transaction. Fails with `InvalidTxnState` for a non-transactional batch in an open
+    /// transaction.
     pub fn check_transaction(
         &self,
         producer_id: i64,
@@ -218,12 +219,13 @@ impl ProducerTable {
         }
     }
 
-    /// The smallest first offset of an open transaction. `None` if no transaction is open.
+    /// Returns the offset at which the oldest open transaction begins. Consumers with `read_committed` must stop there
+    /// (KIP-98). Returns `None` if no transaction is open.
     pub fn first_unstable(&self) -> Option<i64> {
         self.transactions.open.first().copied()
     }
 
-    /// Forgets the aborted transactions that retention has deleted.
+    /// Forgets the aborted transactions that ended before the offset `log_start`.
     pub fn drop_aborted_below(&mut self, log_start: i64) {
         let aborted = &mut self.transactions.aborted;
         let kept = aborted.partition_point(|aborted| aborted.last_offset < log_start);

@@ -30,8 +30,10 @@ enum Unit {
 /// Maximum steps of date math in one expression.
 const MAX_STEPS: usize = 16;
 
-/// Reads a JSON value as ms since the epoch. Text is a date expression, in which `now` means `now_ms`. `rounding`
-/// selects the first or last ms of a period such as a day. Fails unless the value is an integer or a date expression.
+/// Converts a JSON date to ms since the epoch. Accepts an integer in ms, or a date expression such as `now-1d`, where
+/// `now` is `now_ms`. Fails on anything else.
+///
+/// If the expression names a period, such as a whole day, `rounding` selects its first or last ms.
 pub fn of_value(value: &Value, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     match value {
         Value::Number(number) => match number.as_i64() {

@@ -22,7 +22,8 @@ pub enum SourceFilter {
 }
 
 impl SourceFilter {
-    /// Parses `_source` of the body. Fails on a wrong JSON type, an unknown key or too many patterns.
+    /// Parses the `_source` option of a search request, which selects the document fields to return. Fails on a wrong
+    /// JSON type, an unknown key or too many field patterns.
     pub fn read(value: &Value) -> Parsed<Self> {
         match value {
             Value::Bool(true) => Ok(Self::All),

@@ -64,8 +64,8 @@ impl<'a> FrameReader<'a> {
         self.arrived.front().map(|(at, _)| *at)
     }
 
-    /// Returns the next Kafka frame, after holding it back for any delay that is injected into `connection`. Returns
-    /// `None` at the end of the stream.
+    /// Returns the next Kafka frame. If a delay fault is active on `connection`, first waits until the delay has
+    /// passed. Returns `None` at the end of the stream or after a read error.
     pub async fn next(&mut self, connection: &ClientConnection) -> Option<Bytes> {
         let arrived = self.first().await?;
         let mut faults = connection.route.faults.subscribe();
@@ -100,7 +100,7 @@ impl<'a> FrameReader<'a> {
         }
     }
 
-    /// Completes if the other side closes the connection before it sends another frame.
+    /// Waits until the other side closes the connection. Never returns if another frame arrives first.
     pub async fn closed(&mut self) {
         if self.first().await.is_some() {
             std::future::pending::<()>().await;

@@ -71,7 +71,8 @@ struct PendingRequest<'a> {
 /// `None` stands for a request that was not decoded.
 type QueuedRequest<'a> = Option<PendingRequest<'a>>;
 
-/// Relays a Kafka client's connection to its node until it ends.
+/// Forwards Kafka requests and responses between `client` and the broker of `route`, until the connection ends. On an
+/// error, resets the client's connection.
 pub async fn relay(mut client: TcpStream, route: ClientRoute) {
     if exchange(&mut client, route).await.is_err() {
         // Resets the connection. This fails only if it has ended already.

@@ -55,8 +55,8 @@ pub struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// An empty cache whose session ids start after `last_id`. Pass a random value, so that ids from before a broker
-    /// restart do not match new sessions.
+    /// Creates an empty cache of fetch sessions (KIP-227). Session ids start after `last_id`. Pass a random value, so
+    /// that ids from before a broker restart do not match new sessions.
     pub fn new(last_id: i32) -> Self {
         Self {
             sessions: HashMap::new(),
@@ -64,9 +64,10 @@ impl FetchSessions {
         }
     }
 
-    /// Opens, continues or closes the request's fetch session, and adds all partitions of the session to the request.
-    /// Returns the session's id and epoch; `None` for a fetch without a session. Fails if the session is unknown, its
-    /// epoch is wrong, or it mixes topic names and ids.
+    /// Opens, continues or closes the request's incremental fetch session (KIP-227), and adds the session's partitions
+    /// to `request`. Returns the session's id and epoch, or `None` for a fetch without a session.
+    ///
+    /// Fails if the session is unknown, the epoch is wrong, or the client switches between topic names and topic ids.
     pub fn begin(
         &mut self,
         version: i16,
@@ -95,8 +96,9 @@ impl FetchSessions {
         Ok(self.update(id, request, now))
     }
 
-    /// Reduces a response to the partitions that have changed since the last one. Fails if the
-    /// session was evicted or used by another request meanwhile.
+    /// Makes `response` an incremental Fetch response (KIP-227): sets its session id, and keeps only the partitions
+    /// that changed since the session's previous response. Fails if the fetch session was evicted or used by another
+    /// request in the meantime.
     pub fn finish(
         &mut self,
         session: SessionEpoch,

@@ -170,7 +170,13 @@ async fn test(
     let (report, output) = (played.await, last_output(&plan.log).unwrap_or_default());
     let mut report = report.map_err(|error| failure(error, &output))?;
     if let Some(result) = &mut report.recording.crash_test {
-        result.repeat = repeat(result.worst().map(|worst| worst.round));
+        // The doubt about a round whose fault missed may come from the traffic of other rounds.
+        result.repeat = repeat(
+            result
+                .worst()
+                .filter(|worst| worst.status.ends_the_test())
+                .map(|worst| worst.round),
+        );
         result.output = output;
     }
     Ok(report)

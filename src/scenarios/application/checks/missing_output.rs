@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::matching::{Matching, Occurrence};
 use super::problem::{Doubt, Repair, RuleProblem};
 use super::{non_empty, stuck};
-use crate::supervisor::traffic::Partition;
+use crate::supervisor::traffic::{IncidentKind, Partition};
 use crate::supervisor::{Fault, ServiceFault};
 
 /// Reports the input records for which the application wrote no output. Classifies them as lost, stuck behind a stalled
@@ -123,6 +123,34 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
         period.fault == Fault::Application(ServiceFault::Kill) && Some(period.began) < committed
     }) {
         return Some(Repair::StartOffset);
+    }
+    let traffic = matching.times.traffic;
+    let has_error = |until| {
+        traffic.incidents.iter().any(|incident| {
+            matches!(incident.kind, IncidentKind::Error(_))
+                && (fetch.at..until).contains(&incident.at)
+        })
+    };
+    if matching
+        .times
+        .commit(input)
+        .is_some_and(|commit| commit.transactional && has_error(commit.at))
+    {
+        return Some(Repair::SeekAfterAbort);
+    }
+    // A service may still fetch after its SIGTERM.
+    let earlier = traffic
+        .faults
+        .iter()
+        .rfind(|period| period.began < fetch.at);
+    if earlier.is_some_and(|period| period.fault == Fault::Application(ServiceFault::Stop))
+        && matching
+            .times
+            .faults_after(fetch)
+            .next()
+            .is_some_and(|period| period.fault == Fault::Application(ServiceFault::Exit))
+    {
+        return Some(Repair::FlushOnStop);
     }
     if matching.times.rebalance_after(fetch).is_some() {
         return Some(Repair::FlushOnRevoke);

@@ -46,6 +46,7 @@ pub enum Repair {
     CommitLast,
     FlushOnRevoke,
     FlushOnStop,
+    SeekAfterAbort,
     OffsetsInTransaction,
     Transactions,
     Idempotence,

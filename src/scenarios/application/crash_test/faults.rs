@@ -26,6 +26,9 @@ const KAFKA_OUTAGE: Duration = Duration::from_secs(9);
 
 /// A relay cannot see the buffers of a service, which may just have been flushed. Faults that need them are repeated.
 const ATTEMPTS: usize = 3;
+/// No relay can hold the writes of a service without an output topic. These records keep a fast one busy
+/// until a signal arrives.
+const SINK_BACKLOG: u64 = 72;
 
 fn missed(step: FaultApi) -> RoundStatus {
     RoundStatus::Missed(format!("the service sent no {step} request in time"))
@@ -109,7 +112,7 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    async fn arm(&self, effect: ClientEffect) -> Result<FaultId> {
+    pub(super) async fn arm(&self, effect: ClientEffect) -> Result<FaultId> {
         let fault = ClientFault {
             client: None,
             nodes: None,
@@ -276,8 +279,12 @@ impl CrashTest<'_> {
         self.pass_time(Load::Steady, MOMENT).await?;
         let before = self.activity.fetched;
         self.feed.push_to_each_partition()?;
-        self.wait(Load::Steady, self.step_timeout(), |test| {
-            test.activity.fetched > before
+        if self.outputs().is_empty() && self.time_per_record.is_zero() {
+            self.feed.push(SINK_BACKLOG)?;
+        }
+        // The first record may be the last one of the steady feed.
+        self.wait(Load::Watched, self.step_timeout(), |test| {
+            test.activity.fetched > before + 1
         })
         .await
     }

@@ -26,7 +26,9 @@ impl CrashTest<'_> {
             ));
         }
         self.claim_members().await?;
-        let status = self.start_second().await?;
+        self.spawn_second().await?;
+        self.delay_work_during_rebalance().await?;
+        let status = self.wait_for_second().await?;
         self.pass_time(Load::Steady, MOMENT).await?;
         self.stop_second().await?;
         Ok(status)
@@ -62,7 +64,8 @@ impl CrashTest<'_> {
         self.note(ServiceFault::Pause).await?;
         self.service.instances[0].members.clear();
         self.remove_members().await?;
-        let status = self.start_second().await?;
+        self.spawn_second().await?;
+        let status = self.wait_for_second().await?;
         self.pass_time(Load::Steady, MOMENT).await?;
         self.service.signal(Signal::SIGCONT).await?;
         self.note(ServiceFault::Resume).await?;
@@ -85,9 +88,35 @@ impl CrashTest<'_> {
             && !self.activity.fencing_ids.is_empty()
     }
 
-    async fn start_second(&mut self) -> Result<RoundStatus> {
+    async fn spawn_second(&mut self) -> Result<()> {
         self.note(ServiceFault::SecondInstance).await?;
-        self.spawn().await?;
+        self.spawn().await
+    }
+
+    /// Holds the first instance's acks, or the offsets of its transaction, until it has learned of the second instance.
+    /// A service that keeps up with the feed would otherwise have no unfinished work when it loses its partitions.
+    async fn delay_work_during_rebalance(&mut self) -> Result<()> {
+        let hold = if self.activity.steps.contains(&FaultApi::TxnOffsetCommit) {
+            ClientEffect::HoldRequests(FaultApi::TxnOffsetCommit)
+        } else {
+            ClientEffect::HoldResponses(FaultApi::Produce)
+        };
+        self.wait(Load::Steady, self.step_timeout(), |test| {
+            test.activity.connections > test.service.before_start.connections
+                || test.service.has_newest_exited
+        })
+        .await?;
+        let id = self.arm(hold).await?;
+        self.feed.push_to_each_partition()?;
+        self.wait(Load::Steady, HEARTBEAT + MOMENT, |test| {
+            test.has_started() || test.service.has_newest_exited
+        })
+        .await?;
+        self.handle.heal(HealScope::One(id)).await?;
+        Ok(())
+    }
+
+    async fn wait_for_second(&mut self) -> Result<RoundStatus> {
         self.wait(Load::Steady, self.step_timeout(), |test| {
             test.has_started() || test.service.has_newest_exited
         })

@@ -24,7 +24,7 @@ impl CrashTest<'_> {
             }
             Round::NoOffsets if !self.has_committed() => "the service commits no offsets",
             Round::SecondInstance | Round::FrozenInstance if self.has_fixed_id() => {
-                "two instances would have the same transactional.id or group.instance.id"
+                "it kept its transactional.id or group.instance.id after a restart, so two instances may share it"
             }
             _ => return None,
         };

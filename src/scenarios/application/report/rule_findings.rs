@@ -176,6 +176,7 @@ fn advice(repair: Repair) -> &'static str {
             "when partitions are revoked, write their outputs before the commit"
         }
         Repair::FlushOnStop => "on SIGTERM, write all outputs before the last commit",
+        Repair::SeekAfterAbort => "if a transaction is aborted, seek back to the committed offsets",
         Repair::SameKey => {
             "different partitions have no order: give the outputs the key of their input"
         }

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn json_is_sent_with_its_type_and_length() {
+    async fn a_json_post_has_content_type_and_content_length_headers() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let serve = async {
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_without_a_length_ends_with_the_connection() {
+    async fn the_client_reads_until_eof_if_a_response_has_no_content_length() {
         let (_, answer) = ask("/", b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\nabc").await;
         assert_eq!(answer.unwrap(), (200, Bytes::from("abc")));
     }

@@ -147,7 +147,7 @@ pub struct ClientListener {
 }
 
 impl ClientListener {
-    /// Creates the listener settings for the proxies that Kafka clients connect to. The proxies bind and advertise
+    /// Creates the listener settings for the relays that Kafka clients connect to. The relays bind and advertise
     /// `address`. No ports are assigned yet.
     pub fn on(address: Ipv4Addr) -> Self {
         Self {
@@ -159,7 +159,7 @@ impl ClientListener {
     }
 
     /// Returns the bootstrap servers for clients of this listener, as `HOST:PORT,HOST:PORT`. Each address belongs to a
-    /// proxy in front of a broker.
+    /// relay in front of a broker.
     pub fn bootstrap(&self) -> String {
         let addresses = self
             .ports
@@ -170,7 +170,7 @@ impl ClientListener {
 }
 
 impl ClusterSpec {
-    /// Returns the `bootstrap.servers` value for clients. It lists the fault-injecting proxies in front of the nodes if
+    /// Returns the `bootstrap.servers` value for clients. It lists the fault-injecting relays in front of the nodes if
     /// the cluster has them, and otherwise the nodes themselves.
     pub fn bootstrap(&self) -> String {
         let relays = self.client_links.as_ref();
@@ -186,7 +186,7 @@ impl ClusterSpec {
     }
 
     /// Returns the port that brokers list for `node` in Metadata responses. If clients must connect through a
-    /// fault-injecting proxy, this is the proxy's port. Otherwise it is the node's own Kafka port.
+    /// fault-injecting relay, this is the relay's port. Otherwise it is the node's own Kafka port.
     pub fn port_in_metadata(&self, node: NodeId) -> u16 {
         match &self.client_links {
             Some(relays) if relays.can_be_bypassed => self.ports.of(node).kafka,

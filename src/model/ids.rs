@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn group_id_encoding_round_trips() {
+    fn raft_group_id_encoding_round_trips() {
         let group = GroupId::partition(TopicId::random(), 7);
         assert_eq!(GroupId::from_bytes(&group.to_bytes()), Some(group));
         assert_eq!(GroupId::from_bytes(&group.to_bytes()[1..]), None);

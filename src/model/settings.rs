@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_accepts_at_least_one_sample_value() {
+    fn every_setting_has_at_least_one_valid_value() {
         for (key, allowed) in KEYS {
             let accepted = ["true", "always", "1", "4194304", "ack-at-append"]
                 .iter()
@@ -381,7 +381,7 @@ mod tests {
 
     #[cfg(not(feature = "planted-bugs"))]
     #[test]
-    fn a_normal_build_rejects_the_setting_that_injects_a_deliberate_bug() {
+    fn a_normal_build_rejects_the_setting_that_enables_a_planted_bug() {
         let words = Settings::parse(["bug=ack-at-append"]).unwrap_err();
         assert!(matches!(words, SettingError::Unknown { .. }), "{words}");
     }

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_saved_metadata_log_index_is_read_from_its_backup_if_its_file_is_damaged() {
+    async fn a_node_reads_the_backup_of_a_damaged_state_file() {
         let dir = tempfile::tempdir().unwrap();
         let meta = StoredIndex::read(dir.path(), DISK_LOSS).unwrap();
         assert_eq!(meta.get(), 0);

@@ -81,7 +81,7 @@ mod tests {
     use crate::model::TopicId;
 
     #[test]
-    fn the_log_filter_hides_raft_shutdown_errors_but_not_raft_core_failures() {
+    fn the_log_filter_hides_raft_shutdown_errors() {
         let log = tracing_subscriber::fmt().with_env_filter(log_filter());
         tracing::subscriber::with_default(log.finish(), || {
             assert!(!enabled!(target: "openraft::raft::raft_inner", Level::ERROR));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_shows_the_topic_and_the_number_of_a_partition() {
+    fn the_logger_replaces_a_raft_group_id_with_the_topic_and_partition() {
         let id = GroupId::partition(TopicId::random(), 2);
         let line = format!("INFO elected group={id} term=1\n");
         name_partition(id, "orders");

@@ -74,10 +74,10 @@ impl PortLease {
         &self.plan
     }
 
-    /// Reserves a port on `ip` for each node's Kafka proxy (relay), and returns the ports. Fails if a port is taken or
+    /// Reserves a port on `ip` for each node's Kafka relay, and returns the ports. Fails if a port is taken or
     /// `ip` is not a local address.
     ///
-    /// A proxy uses its node's port number unless the two would collide. So if `ip` is 127.0.0.1, the kernel chooses a
+    /// A relay uses its node's port number unless the two would collide. So if `ip` is 127.0.0.1, the kernel chooses a
     /// free port. If it is 0.0.0.0, a fixed offset is added to the node's port.
     pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
         let ports = self.plan.0.iter().map(|node| {

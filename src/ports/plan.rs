@@ -151,7 +151,7 @@ mod tests {
     use crate::model::NodeId;
 
     #[test]
-    fn the_default_plan_has_the_expected_ports() {
+    fn default_ports_start_at_9092_and_increase_by_100_per_node() {
         let plan = plan(3, PORT_BASE, &SearchPortUse::On.into()).unwrap();
         let third = plan.of(NodeId(3));
         assert_eq!(
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_without_search_has_no_search_port() {
+    fn a_node_gets_no_search_port_if_search_is_disabled() {
         let plan = plan(1, 9092, &SearchPortUse::Off.into()).unwrap();
         assert_eq!(plan.of(NodeId(1)).search, None);
     }

@@ -78,7 +78,7 @@ async fn a_port_stays_reserved_for_the_cluster_after_its_node_exits() {
 }
 
 #[tokio::test]
-async fn connections_in_time_wait_do_not_block_the_next_lease() {
+async fn connections_in_time_wait_do_not_block_a_port_reservation() {
     let (_place, locks) = locks();
     let first = random(&locks, 1);
     let plan = first.plan().clone();
@@ -109,7 +109,7 @@ async fn a_port_can_be_reserved_while_old_connections_on_it_are_in_time_wait() {
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
-fn a_reserved_port_cannot_be_reserved_again_through_a_different_lock_directory() {
+fn launchers_with_different_lock_directories_cannot_reserve_the_same_port() {
     let (_place, mine) = locks();
     let (_elsewhere, theirs) = locks();
     let lease = random(&mine, 1);
@@ -118,7 +118,7 @@ fn a_reserved_port_cannot_be_reserved_again_through_a_different_lock_directory()
 }
 
 #[test]
-fn a_port_counts_as_taken_even_if_it_is_bound_only_on_ipv4_or_only_on_ipv6() {
+fn a_port_bound_on_either_ipv4_or_ipv6_cannot_be_reserved() {
     for family in families() {
         let (_place, locks) = locks();
         let lease = random(&locks, 1);

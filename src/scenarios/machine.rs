@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn measuring_sync_time_leaves_no_file() {
+    fn measuring_disk_sync_time_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         assert!(sync_p50(dir.path()).unwrap() > Duration::ZERO);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);

@@ -39,7 +39,7 @@ fn system(doing: &'static str) -> impl FnOnce(io::Error) -> StartError {
 }
 
 /// Starts a cluster and supervises it until it stops. Must be called on the main thread. Fails if the async runtime,
-/// the directory, the ports or the network proxies cannot be set up.
+/// the directory, the ports or the network relays cannot be set up.
 ///
 /// `listen` consumes the cluster's events, and this function waits for it to finish. `launcher` is a future that
 /// signals the exit of the launching process. The cluster stops when it completes.

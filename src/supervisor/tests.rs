@@ -118,7 +118,7 @@ fn all_gone(events: &[ClusterEvent]) -> bool {
 }
 
 #[tokio::test]
-async fn the_supervisor_aborts_startup_and_reports_the_nodes_log_if_a_node_exits() {
+async fn the_supervisor_reports_the_log_of_a_node_that_exits_during_startup() {
     let stage = Stage::new();
     let request = stage.request(AwaitedNodes::All, Duration::from_secs(20));
     let (ended, events) = stage.play(DYING, request).await;
@@ -218,7 +218,7 @@ async fn a_node_that_does_not_stop_is_killed_after_the_grace_period() {
 }
 
 #[tokio::test]
-async fn a_second_stop_request_sends_a_signal_to_a_supervisor_that_ignored_the_first() {
+async fn a_second_stop_request_forces_an_unresponsive_supervisor_to_exit() {
     let stage = Stage::new();
     let spawner = Spawner::of(stage.program(IGNORES_CLOSED_STDIN));
     let request = stage.request(AwaitedNodes::None, Duration::from_secs(20));
@@ -234,7 +234,7 @@ async fn a_second_stop_request_sends_a_signal_to_a_supervisor_that_ignored_the_f
 }
 
 #[tokio::test]
-async fn a_killed_supervisor_is_reported_as_interrupted_and_a_crash_as_a_bug() {
+async fn the_launcher_maps_the_supervisor_exit_status_to_an_error_code() {
     for (last, code) in [
         ("kill -KILL $$", ControlErrorCode::Interrupted),
         ("kill -SEGV $$", ControlErrorCode::Bug),

@@ -22,7 +22,7 @@ fn hints(envelope: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn errors_distinguish_down_nodes_from_a_stopped_cluster() {
+fn error_hints_suggest_start_for_killed_nodes_and_up_for_a_stopped_cluster() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["topic", "create", "orders"]);
@@ -229,7 +229,7 @@ fn an_unwritable_report_path_is_rejected_before_any_scenario_runs() {
 }
 
 #[test]
-fn commands_default_to_the_only_running_cluster_unless_a_cluster_named_dev_exists() {
+fn commands_default_to_the_only_running_cluster() {
     let user = User::new();
     user.up(&["--cluster", "orders"]);
     let said = |words: &[&str]| {

@@ -46,7 +46,7 @@ fn the_verdict_is_unknown_if_no_requested_fault_took_effect() {
 }
 
 #[test]
-fn the_run_command_exits_with_the_verdict_code_unless_its_child_process_fails() {
+fn the_exit_code_of_the_run_command_reports_the_verdict_or_a_child_process_failure() {
     let user = User::new();
     let code = |script: &str| run(&user, "--expect a.id->b.of", script).0;
     let input = r#"$0 topic create a; echo '{"id":1}' | $0 produce a"#;

@@ -136,7 +136,7 @@ fn every_command_is_in_the_help_and_in_every_shells_completions() {
 }
 
 #[test]
-fn errors_without_a_cluster_match_their_snapshot() {
+fn cli_error_messages_match_the_snapshot_when_no_cluster_is_running() {
     let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join("foreign")).unwrap();
     std::fs::write(home.path().join("foreign/letter.txt"), "dear").unwrap();

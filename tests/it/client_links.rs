@@ -141,7 +141,7 @@ async fn clients_recover_from_errors_injected_into_metadata_and_coordinator_requ
 }
 
 #[tokio::test]
-async fn a_lost_response_makes_a_duplicate_only_without_idempotence() {
+async fn a_non_idempotent_retry_after_a_lost_response_duplicates_the_record() {
     let (user, relay) = cluster();
     data(&user, "net lose-response produce");
     data(&user, "produce a --count 1");
@@ -183,7 +183,7 @@ async fn the_net_command_can_delay_cut_and_reset_the_connections_of_selected_cli
 }
 
 #[tokio::test]
-async fn the_client_proxy_of_a_node_accepts_connections_only_while_the_node_runs() {
+async fn the_client_relay_refuses_connections_while_the_node_is_down() {
     let (user, relay) = cluster();
     data(&user, "kill 1");
     until("the relay refuses connections", async || {
@@ -211,7 +211,7 @@ async fn the_client_proxy_of_a_node_accepts_connections_only_while_the_node_runs
 }
 
 #[tokio::test]
-async fn the_client_proxy_closes_connections_that_do_not_use_the_plaintext_kafka_protocol() {
+async fn the_client_relay_closes_connections_that_send_non_kafka_traffic() {
     let (user, relay) = cluster();
     for bytes in [
         &b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03\0"[..],

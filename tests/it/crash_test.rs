@@ -66,7 +66,7 @@ fn the_crash_test_fails_an_application_that_commits_offsets_before_producing() {
 }
 
 #[test]
-fn a_consumer_that_commits_after_processing_is_judged_at_least_once_not_exactly_once() {
+fn the_crash_test_rejects_an_at_least_once_consumer_if_exactly_once_is_expected() {
     let only = "--only=kill-before-offset-commit,no-offsets";
     let (code, verdict) = crash_test(
         &User::new(),
@@ -100,7 +100,7 @@ fn the_crash_test_refuses_to_run_if_leftover_application_output_could_hide_a_los
 }
 
 #[test]
-fn the_crash_test_fails_before_any_fault_if_the_expected_output_is_never_produced() {
+fn the_crash_test_fails_if_the_service_produces_no_output() {
     let feed = r#"--feed-command=seq -f '{"id":%g}' $FEED_FIRST $((FEED_FIRST + FEED_COUNT - 1)) | $BIN produce a"#;
     let (code, verdict) = crash_test(&User::new(), &[feed, COPY_RULE], SINK);
     assert_eq!((code, results(&verdict)), (1, vec!["fail"]), "{verdict}");
@@ -125,7 +125,7 @@ fn the_crash_test_shows_the_output_of_a_service_that_exits_during_startup() {
 }
 
 #[test]
-fn a_requested_round_that_does_not_apply_makes_the_verdict_unknown() {
+fn the_verdict_is_unknown_if_a_requested_round_does_not_apply_to_the_service() {
     let options = [
         "--feed=a",
         "--only=kill-before-produce",

@@ -232,13 +232,13 @@ async fn a_topic_is_created_while_a_node_is_paused() {
 }
 
 #[tokio::test]
-async fn the_pause_command_does_not_hang_if_the_leader_resumes_before_an_election() {
+async fn the_pause_command_does_not_hang_on_a_brief_pause_of_the_metadata_leader() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     goes_on(&cluster, "pause leader --for 150ms").await;
 }
 
 #[tokio::test]
-async fn the_status_produce_and_consume_commands_report_a_leaderless_partition() {
+async fn cli_commands_report_a_leaderless_partition_by_name() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let topic = NewTopic {
         name: "lone".to_owned(),

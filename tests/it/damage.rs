@@ -103,7 +103,7 @@ async fn a_bit_flipped_in_the_write_ahead_log_is_found_and_refetched() {
 }
 
 #[tokio::test]
-async fn a_replica_with_a_damaged_log_does_not_help_elect_a_leader_that_lacks_acked_records() {
+async fn a_damaged_replica_and_a_lagging_replica_cannot_form_a_write_quorum() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;

@@ -115,7 +115,7 @@ async fn killing_the_supervisor_also_ends_external_brokers_and_their_child_proce
 }
 
 #[tokio::test]
-async fn a_restarted_cluster_keeps_its_broker_implementation_and_is_not_formatted_again() {
+async fn a_restarted_cluster_keeps_the_same_broker_implementation() {
     let user = User::new();
     user.up(&["--engine", &user.file("e.toml", FORKING), "--wait", "none"]);
     written(&user, 1, "child").await;
@@ -222,7 +222,7 @@ fn the_clean_startup_scenario_passes_with_added_latency_on_client_connections() 
 }
 
 #[test]
-fn scenarios_that_need_three_nodes_are_not_run_on_one() {
+fn three_node_scenarios_do_not_run_on_a_single_node_cluster() {
     let user = User::new();
     let summary = user.ok(&["scenario", "all", "--nodes", "1"]);
     assert_eq!(summary.matches("NOT RUN - ").count(), 5, "{summary}");

@@ -25,7 +25,7 @@ fn the_run_command_works_without_a_writable_home_directory() {
 }
 
 #[test]
-fn the_up_command_avoids_a_world_writable_data_directory_if_the_home_variable_is_unset() {
+fn the_up_command_does_not_fall_back_to_a_world_writable_data_directory() {
     let (user, temp) = (User::new(), tempfile::tempdir().unwrap());
     let shared = temp.path().join("chronik-dev");
     std::fs::create_dir_all(shared.join("clusters")).unwrap();
@@ -43,7 +43,7 @@ fn the_up_command_avoids_a_world_writable_data_directory_if_the_home_variable_is
 }
 
 #[test]
-fn the_up_command_refuses_to_run_a_broker_command_saved_in_a_world_writable_file() {
+fn the_up_command_refuses_to_start_an_engine_from_a_world_writable_file() {
     let user = User::new();
     let command = "name = 'idle'\ncommand = ['sh', '-c', 'exec sleep 60', '{id}', '{kafka}']";
     let engine = user.file("idle.toml", command);
@@ -107,7 +107,7 @@ fn a_failed_run_command_keeps_the_node_logs_and_deletes_the_node_data() {
 }
 
 #[test]
-fn the_run_command_keeps_the_logs_of_a_stopped_cluster_only_if_its_child_fails() {
+fn the_run_command_keeps_node_logs_only_if_the_user_program_fails() {
     let user = User::new();
     let run = |script: &str| {
         let script = format!(
@@ -249,7 +249,7 @@ fn the_run_command_fails_if_tmpdir_is_not_valid_utf_8() {
 }
 
 #[test]
-fn a_child_of_the_run_command_is_terminated_even_if_it_kills_its_parent_at_once() {
+fn the_users_program_is_terminated_if_the_run_command_is_killed_immediately() {
     let user = User::new();
     let script = "echo $$; kill -s KILL $PPID; exec sleep 100";
     for _ in 0..10 {

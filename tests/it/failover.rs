@@ -51,7 +51,7 @@ async fn start(cluster: &Cluster, node: NodeId) {
 }
 
 #[tokio::test]
-async fn killing_leaders_loses_and_duplicates_no_record() {
+async fn records_are_stored_exactly_once_across_partition_leader_kills() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     for round in 0..KILLS {
@@ -162,7 +162,7 @@ async fn a_new_leader_answers_a_producer_sequence_gap_with_a_retriable_error() {
 /// A replaced leader lacks the producer's newest batches. If it returned the final error for a gap,
 /// the producer would start again with a new id, and send again what is in the log.
 #[tokio::test]
-async fn a_resumed_former_leader_returns_not_leader_instead_of_a_sequence_error() {
+async fn a_deposed_partition_leader_returns_not_leader_after_a_pause() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let put = async |node: NodeId, sequence: i32| {
@@ -250,7 +250,7 @@ async fn a_restarted_follower_learns_what_is_committed_in_idle_partitions() {
 }
 
 #[tokio::test]
-async fn metadata_lists_a_killed_broker_for_the_session_timeout_of_kafka() {
+async fn a_killed_broker_stays_in_metadata_responses_for_a_grace_period() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let before_kill = Instant::now();
     cluster.run("kill 3").await;

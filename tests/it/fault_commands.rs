@@ -36,7 +36,7 @@ fn a_scenario_runs_and_prints_the_user_supplied_kill_and_start_commands() {
 }
 
 #[test]
-fn a_scenario_passes_if_the_broker_regains_leadership_before_the_kill_command_exits() {
+fn a_scenario_passes_if_the_custom_kill_command_also_restarts_the_broker() {
     // A node leads its partitions again five seconds after its return.
     let said = run(
         &User::new(),
@@ -46,7 +46,7 @@ fn a_scenario_passes_if_the_broker_regains_leadership_before_the_kill_command_ex
 }
 
 #[test]
-fn a_custom_start_command_runs_if_the_custom_kill_command_fails_hangs_or_has_no_effect() {
+fn a_scenario_runs_the_custom_start_command_after_a_failed_kill_command() {
     for (kill, why) in [
         ("echo denied >&2; false", "denied"),
         ("sleep 60", "did not end within 1s"),
@@ -66,7 +66,7 @@ fn a_custom_start_command_runs_if_the_custom_kill_command_fails_hangs_or_has_no_
 }
 
 #[test]
-fn a_fault_commands_file_that_defines_kill_but_not_start_is_rejected() {
+fn a_custom_kill_command_is_rejected_without_a_start_command() {
     let said = run(&User::new(), "kill = '@ kill {id}'");
     assert!(
         said.starts_with("exit Some(2)") && said.contains("kill and start"),
@@ -75,7 +75,7 @@ fn a_fault_commands_file_that_defines_kill_but_not_start_is_rejected() {
 }
 
 #[tokio::test]
-async fn a_node_that_a_scenario_killed_is_restarted_even_if_the_scenario_gets_sigkill() {
+async fn the_custom_start_command_restores_a_node_after_the_scenario_process_is_killed() {
     let user = User::new();
     let words = scenario(
         &user,

@@ -20,7 +20,7 @@ fn active(user: &User) -> Value {
 }
 
 #[test]
-fn heal_ends_the_fault_with_the_given_id_or_all_faults_if_no_id_is_given() {
+fn the_heal_command_ends_one_fault_by_id_or_all_faults() {
     let user = User::new();
     user.up(&["--client-links"]);
     for command in [

@@ -112,7 +112,7 @@ fn members_share_partitions_and_resume_at_committed_offsets_after_a_rebalance() 
 }
 
 #[test]
-fn a_group_survives_the_loss_of_its_coordinator() {
+fn a_consumer_group_keeps_consuming_after_the_coordinator_is_killed() {
     let user = User::new();
     user.up(&["--set", "group.initial.rebalance.delay.ms=0"]);
     user.ok(&[

@@ -30,7 +30,7 @@ fn replace(user: &User, dev: &Value) {
 }
 
 #[test]
-fn commands_for_a_stopped_cluster_fail_even_if_a_new_cluster_reuses_its_ports() {
+fn commands_for_a_stopped_cluster_do_not_reach_another_cluster_on_the_same_ports() {
     let user = User::new();
     replace(&user, &user.up(&[]));
     for command in [
@@ -80,7 +80,7 @@ fn a_new_cluster_leaves_the_ports_of_a_stopped_one_free() {
 }
 
 #[test]
-fn the_up_command_avoids_default_ports_for_an_ephemeral_cluster_tied_to_stdin() {
+fn an_ephemeral_cluster_does_not_use_the_default_ports() {
     let user = User::new();
     let mut command = user.command(&["up", "--ephemeral", "--until-stdin-closes", "--json"]);
     command.stdin(std::process::Stdio::piped());
@@ -114,7 +114,7 @@ fn a_stopped_cluster_keeps_its_records_when_restarted_on_other_ports() {
 }
 
 #[test]
-fn commands_find_a_running_cluster_even_if_the_runtime_directory_is_unset_or_deleted() {
+fn commands_find_a_running_cluster_without_the_runtime_directory() {
     let user = User::new();
     let status = user.up(&["--nodes", "1"]);
     let mut elsewhere = user.command(&["status"]);
@@ -140,7 +140,7 @@ fn the_supervisor_exits_when_its_data_directory_disappears() {
 }
 
 #[test]
-fn the_name_of_a_deleted_cluster_does_not_select_a_new_cluster_in_the_same_directory() {
+fn commands_for_a_deleted_cluster_do_not_affect_a_new_cluster_in_the_same_directory() {
     let user = User::new();
     let dir = user.path("chosen").display().to_string();
     user.up(&["--nodes", "1", "--data-dir", &dir]);
@@ -173,7 +173,7 @@ fn wiping_a_cluster_keeps_unrelated_files_in_its_data_directory() {
 }
 
 #[tokio::test]
-async fn a_running_cluster_recreates_the_deleted_file_that_identifies_its_directory() {
+async fn a_running_cluster_recreates_a_deleted_directory_marker_file() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let marker = user.cluster().join(".chronik-dev");
@@ -198,7 +198,7 @@ fn commands_on_a_copied_cluster_directory_do_not_affect_the_original_cluster() {
 }
 
 #[test]
-fn a_stale_cluster_name_does_not_resolve_to_a_cluster_created_under_another_home() {
+fn a_stale_cluster_name_does_not_resolve_to_another_users_cluster() {
     let (user, other) = (User::new(), User::new());
     let dir = user.path("chosen").display().to_string();
     user.up(&["--nodes", "1", "--data-dir", &dir]);
@@ -249,7 +249,7 @@ fn the_up_command_rejects_a_data_dir_inside_a_node_directory_of_an_existing_clus
 }
 
 #[test]
-fn a_cluster_starts_after_its_directory_is_replaced_by_a_backup_of_an_earlier_cluster() {
+fn a_cluster_starts_from_a_restored_backup_of_the_data_directory() {
     let user = User::new();
     let (dir, backup) = (user.path("chosen"), user.path("backup"));
     let words = ["--nodes", "1", "--data-dir", dir.to_str().unwrap()];
@@ -266,7 +266,7 @@ fn a_cluster_starts_after_its_directory_is_replaced_by_a_backup_of_an_earlier_cl
 }
 
 #[test]
-fn topic_delete_does_not_default_to_the_only_running_cluster() {
+fn topic_delete_does_not_fall_back_to_another_running_cluster() {
     let user = User::new();
     user.up(&["--nodes", "1", "--cluster", "other"]);
     user.ok(&["topic", "create", "orders"]);
@@ -282,7 +282,7 @@ fn a_macos_finder_file_does_not_block_a_new_cluster() {
 }
 
 #[test]
-fn the_down_all_command_rejects_a_cluster_name_from_a_flag_but_not_from_the_environment() {
+fn the_down_command_rejects_combining_the_all_and_cluster_flags() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let refused = user.run(&["down", "--all", "--wipe", "--cluster", "other"]);
@@ -299,7 +299,7 @@ fn the_down_all_command_rejects_a_cluster_name_from_a_flag_but_not_from_the_envi
 }
 
 #[test]
-fn error_hints_keep_the_cluster_name_argument_if_it_overrides_the_environment_variable() {
+fn commands_in_error_hints_include_the_cluster_flag_that_the_user_passed() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);

@@ -115,7 +115,7 @@ async fn the_repair_command_restores_a_partition_whose_followers_both_lost_their
 }
 
 #[tokio::test]
-async fn the_repair_command_reports_a_partition_whose_only_replica_is_on_an_excluded_node() {
+async fn the_repair_command_reports_a_partition_left_without_a_complete_replica() {
     let orders = Orders::create(3, 1);
     let replica = orders.partition().await.replicas[0].to_string();
     let text = orders
@@ -125,7 +125,7 @@ async fn the_repair_command_reports_a_partition_whose_only_replica_is_on_an_excl
 }
 
 #[tokio::test]
-async fn the_epoch_rises_after_all_replicas_have_lost_their_disks() {
+async fn the_leader_epoch_increases_after_all_replicas_lose_their_disks() {
     let orders = Orders::create(7, 3);
     let before = orders.partition().await;
     orders.run("down");

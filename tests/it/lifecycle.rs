@@ -55,7 +55,7 @@ fn a_cluster_survives_a_leader_kill() {
 }
 
 #[tokio::test]
-async fn a_timed_pause_expires_even_if_the_node_has_died() {
+async fn a_timed_pause_fault_expires_after_the_paused_node_is_killed() {
     let user = User::new();
     let up = user.up(&[]);
     user.ok(&["pause", "2", "--for", "1s"]);
@@ -289,7 +289,7 @@ fn a_detached_cluster_inherits_no_file_descriptor_of_its_launcher() {
 }
 
 #[test]
-fn the_up_command_renames_and_reports_a_corrupt_cluster_json_without_a_valid_backup() {
+fn the_up_command_fails_if_both_copies_of_cluster_json_are_corrupt() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["down"]);
@@ -371,7 +371,7 @@ fn an_ephemeral_cluster_is_removed_after_its_supervisor_is_killed() {
 }
 
 #[test]
-fn a_cut_or_slowed_link_is_listed_as_a_fault_until_the_net_heal_command_runs() {
+fn the_net_heal_command_removes_link_faults_from_the_fault_list() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["net", "cut", "1..2", "--for", "30s"]);

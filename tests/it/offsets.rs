@@ -96,7 +96,7 @@ async fn committed_offsets_survive_a_coordinator_kill_with_default_replication_f
 }
 
 #[tokio::test]
-async fn an_offset_expires_after_the_retention_that_was_set() {
+async fn a_committed_offset_expires_after_the_configured_retention_time() {
     let settings = [
         "offsets.retention.minutes=1",
         "offsets.retention.check.interval.ms=100",

@@ -61,7 +61,7 @@ async fn one_edge(a: NodeId, b: NodeId) {
 }
 
 #[tokio::test]
-async fn cutting_link_1_2_moves_each_leader_at_most_once() {
+async fn cutting_the_link_between_nodes_1_and_2_moves_each_raft_leader_at_most_once() {
     Box::pin(one_edge(NodeId(1), NodeId(2))).await;
 }
 

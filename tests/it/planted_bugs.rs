@@ -163,14 +163,14 @@ fn listed() -> BTreeSet<String> {
 }
 
 #[test]
-fn each_injected_bug_makes_a_scenario_report_the_expected_invariant_violation() {
+fn each_planted_bug_makes_a_scenario_report_the_expected_violation() {
     let results = in_turn(|| run_all(&TABLE));
     let failed = results.iter().any(Result::is_err);
     assert!(!failed, "{results:#?}");
 }
 
 #[test]
-fn all_scenarios_pass_when_no_deliberate_bug_is_enabled() {
+fn all_scenarios_pass_when_no_planted_bug_is_enabled() {
     let names = listed();
     let mut words = vec!["scenario", "--seed", "1"];
     words.extend(names.iter().map(String::as_str));
@@ -205,7 +205,7 @@ fn a_scenario_still_injects_its_fault_after_an_earlier_check_has_failed() {
 }
 
 #[test]
-fn the_test_cases_cover_every_injectable_bug_and_every_scenario() {
+fn the_test_cases_cover_every_planted_bug_and_every_scenario() {
     let bugs: BTreeSet<String> = TABLE.iter().map(|row| row.0.to_owned()).collect();
     assert_eq!(bugs, BTreeSet::from_iter(Bug::names()));
     let scenarios: BTreeSet<String> = TABLE.iter().map(|row| row.1.to_owned()).collect();

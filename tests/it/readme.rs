@@ -47,7 +47,7 @@ fn pattern(shown: &str) -> Regex {
 
 #[test]
 #[ignore = "its scenarios need an optimized build: see .ci/full"]
-fn the_commands_of_the_readme_work_in_their_order() {
+fn the_readme_commands_succeed_when_run_from_top_to_bottom() {
     let (user, port) = (User::new(), base());
     let search = format!("localhost:{}", port.parse::<u16>().unwrap() + 3);
     let examples = examples(include_str!("../../README.md"));

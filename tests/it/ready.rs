@@ -26,7 +26,7 @@ fn the_up_command_starts_dead_nodes_and_resumes_paused_ones() {
 }
 
 #[test]
-fn the_up_command_tolerates_a_node_that_cannot_restart_only_if_it_waits_for_a_quorum() {
+fn the_up_command_with_wait_quorum_succeeds_if_one_node_fails_to_start() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["kill", "1,2"]);
@@ -170,7 +170,7 @@ fn a_scenario_does_not_begin_while_a_link_is_cut() {
 }
 
 #[test]
-fn a_scenario_aborts_without_injecting_faults_if_its_cluster_is_deleted_and_recreated() {
+fn a_scenario_aborts_if_the_cluster_is_recreated_during_the_run() {
     let user = User::new();
     user.up(&[]);
     let mut scenario = user.spawn(&[

@@ -179,7 +179,7 @@ async fn a_reassignment_to_a_node_that_is_down_can_be_canceled() {
 }
 
 #[tokio::test]
-async fn a_reassigned_single_replica_partition_accepts_records_again_after_a_disk_loss() {
+async fn a_reassigned_partition_accepts_records_after_losing_its_only_disk() {
     let two = NODES[1];
     let cluster = moved_to(&[two]).await;
     let data = cluster.node(two).await.data_dir;
@@ -201,7 +201,7 @@ async fn a_reassigned_single_replica_partition_accepts_records_again_after_a_dis
 }
 
 #[tokio::test]
-async fn the_leader_epoch_increases_after_a_reassigned_sole_replica_loses_its_disk() {
+async fn the_leader_epoch_increases_after_the_only_replica_loses_its_disk() {
     let two = NODES[1];
     let cluster = moved_to(&[two]).await;
     let epoch = async || {
@@ -217,7 +217,7 @@ async fn the_leader_epoch_increases_after_a_reassigned_sole_replica_loses_its_di
 }
 
 #[tokio::test]
-async fn a_replica_recovers_from_log_corruption_after_a_reassignment_removed_all_other_voters() {
+async fn a_sole_replica_recovers_from_log_corruption_after_a_reassignment() {
     let one = NODES[0];
     let cluster = moved_to(&[one]).await;
     let data = cluster.node(one).await.data_dir;
@@ -239,7 +239,7 @@ async fn a_replica_recovers_from_log_corruption_after_a_reassignment_removed_all
 }
 
 #[tokio::test]
-async fn a_coordinator_accepts_commits_after_its_partition_is_reassigned_away_and_back() {
+async fn offset_commits_succeed_after_the_offsets_partition_moves_away_and_back() {
     const OFFSETS: &str = "__consumer_offsets";
     let cluster = Cluster::up_with(Data::Ephemeral, &["offsets.topic.num.partitions=1"]).await;
     cluster.create_topic(ORDERS.0, 1).await;

@@ -37,7 +37,7 @@ async fn disk_lost_while_another_was_behind(cluster: &Cluster) -> (NodeId, NodeI
 }
 
 #[tokio::test]
-async fn a_node_that_lost_its_disk_does_not_help_elect_a_leader_that_lacks_acked_records() {
+async fn an_election_after_a_disk_loss_loses_no_acked_records() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let (leader, wiped, behind) = disk_lost_while_another_was_behind(&cluster).await;
     cluster.run("start all").await;
@@ -81,7 +81,7 @@ fn every_file(root: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn two_nodes_serve_again_after_one_lost_its_disk() {
+fn a_two_node_cluster_recovers_from_the_loss_of_one_disk() {
     let user = User::new();
     let up = user.up(&["--nodes", "2"]);
     let data = up["nodes"][1]["data_dir"].as_str().unwrap().to_owned();

@@ -22,7 +22,7 @@ async fn error_of_fetch(connection: &Connection, offset: i64) -> Option<i16> {
 }
 
 #[tokio::test]
-async fn an_isolated_leader_returns_neither_a_log_end_nor_offset_out_of_range() {
+async fn an_isolated_partition_leader_rejects_fetch_and_list_offsets_with_not_leader() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let old = cluster.leader("orders", 0).await;

@@ -250,7 +250,7 @@ async fn is_killed_on_a_running_cluster_in(scenario: &str, step: &str) {
 }
 
 #[tokio::test]
-async fn killing_the_scenario_command_ends_the_faults_it_injected_into_an_existing_cluster() {
+async fn injected_faults_end_when_the_scenario_process_is_killed() {
     is_killed_on_a_running_cluster_in("network-partition", "load on the majority").await;
     is_killed_on_a_running_cluster_in("pause-leader", "load while it is paused").await;
     is_killed_on_a_running_cluster_in("quorum-loss", "writing without a quorum").await;

@@ -231,7 +231,7 @@ async fn told_by_one_node(addr: SocketAddr) {
 }
 
 #[tokio::test]
-async fn search_adds_new_fields_to_the_mapping_at_once_and_returns_the_document_unchanged() {
+async fn a_record_with_new_fields_is_searchable_immediately() {
     let cluster = orders().await;
     all_found(cluster.search(NODES[0])).await;
     let own = r#"{"z": -943305.0469559873, "a": 123456789012345678901234567890, "n": 1.0}"#;
@@ -336,7 +336,7 @@ async fn a_node_without_a_majority_rejects_searches() {
 }
 
 #[tokio::test]
-async fn an_isolated_leader_serves_no_searches_while_the_other_nodes_still_do() {
+async fn searches_fail_only_on_the_isolated_node_during_a_network_partition() {
     let cluster = orders().await;
     let lonely = cluster.leader(TOPIC, 0).await;
     all_found(cluster.search(lonely)).await;

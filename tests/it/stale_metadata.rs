@@ -154,7 +154,7 @@ async fn an_offset_commit_succeeds_while_the_coordinator_is_cut_off_from_the_met
 }
 
 #[tokio::test]
-async fn a_coordinator_cut_off_from_the_controller_returns_no_old_offset_of_a_recreated_topic() {
+async fn a_coordinator_with_stale_metadata_returns_no_offset_of_a_deleted_topic() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.run("topic create orders").await;
     let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();

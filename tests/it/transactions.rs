@@ -409,7 +409,7 @@ async fn restart_with_damage(cluster: &Cluster, bytes: &[u8]) {
 }
 
 #[tokio::test]
-async fn a_transaction_whose_abort_marker_is_lost_is_not_committed_with_the_next_transaction() {
+async fn a_transaction_stays_aborted_after_disk_damage_destroys_the_abort_marker() {
     let cluster = Cluster::up(Data::Kept).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     keep_one_replica(&cluster, TOPIC).await;
@@ -428,7 +428,7 @@ async fn a_transaction_whose_abort_marker_is_lost_is_not_committed_with_the_next
 }
 
 #[tokio::test]
-async fn an_open_transaction_is_aborted_if_log_damage_erases_its_state_on_the_coordinator() {
+async fn an_open_transaction_is_aborted_if_the_coordinator_log_is_damaged() {
     let settings = ["transaction.state.log.num.partitions=1"];
     let cluster = Cluster::up_with(Data::Kept, &settings).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;

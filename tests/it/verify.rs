@@ -291,7 +291,7 @@ async fn verify_rejects_an_invalid_or_missing_history_file_with_the_reason() {
 }
 
 #[tokio::test]
-async fn the_verify_command_lists_the_checks_for_which_an_old_history_file_lacks_data() {
+async fn the_verify_command_lists_the_inconclusive_checks_of_an_old_history_file() {
     let history = include_bytes!("../corpus/clean-startup-without-progress.jsonl");
     let ran = verify(history).await;
     assert_eq!(ran.code, Some(7), "{ran}");

@@ -78,7 +78,7 @@ fn the_checker_does_not_pass_a_run_in_which_no_offset_commit_succeeded() {
 }
 
 #[test]
-fn the_checker_does_not_pass_a_run_in_which_a_partition_acks_nothing_after_a_node_kill() {
+fn the_checker_does_not_pass_if_a_partition_stops_acking_after_a_node_kill() {
     is_not_served(|history| {
         let fault = fault(history);
         let late = history
@@ -146,7 +146,7 @@ fn the_checker_reports_two_group_members_that_read_one_partition_in_the_same_gen
 }
 
 #[test]
-fn the_checker_fails_if_a_groups_final_offset_comes_from_a_rejected_commit() {
+fn the_checker_fails_if_a_rejected_offset_commit_takes_effect() {
     fails("leader-failover", Invariant::CommittedOffsets, |history| {
         let last = history.committed.last().unwrap().clone();
         let own = history
@@ -260,7 +260,7 @@ fn the_checker_reports_a_read_committed_consumer_whose_offsets_move_backward() {
 }
 
 #[test]
-fn the_checker_detects_a_read_of_aborted_records_even_if_the_abort_was_not_confirmed() {
+fn the_read_committed_check_fails_if_records_are_visible_after_an_unconfirmed_abort() {
     fails("transactions", Invariant::ReadCommitted, |history| {
         let (place, batch) = transaction(history, &TransactionOutcome::Aborted);
         history.transactions[place].outcome = TransactionOutcome::Unknown { why: String::new() };
@@ -269,7 +269,7 @@ fn the_checker_detects_a_read_of_aborted_records_even_if_the_abort_was_not_confi
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_a_committed_offset_was_not_fetched_at_the_end() {
+fn a_missing_final_offset_fetch_makes_the_verdict_inconclusive() {
     is_inconclusive("leader-failover", "the committed offset of", |history| {
         let healed = history.healed.unwrap();
         history
@@ -279,7 +279,7 @@ fn the_verdict_is_inconclusive_if_a_committed_offset_was_not_fetched_at_the_end(
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_a_run_recorded_fewer_checks_than_its_scenario_needs() {
+fn the_verdict_is_inconclusive_if_the_history_lacks_a_required_check() {
     for scenario in ["clean-startup", "leader-failover", "metadata-persistence"] {
         is_inconclusive(scenario, "expectations", |history| {
             drop(history.expectations.pop());
@@ -315,7 +315,7 @@ fn the_verdict_is_inconclusive_if_the_replicas_of_a_deleted_topic_were_not_read(
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_required_search_or_read_committed_results_are_missing() {
+fn the_verdict_is_inconclusive_if_the_history_lacks_required_evidence() {
     is_inconclusive("search-after-failover", "search", |history| {
         history.searches.clear();
     });
@@ -343,7 +343,7 @@ fn the_verdict_is_inconclusive_for_an_old_history_format_without_client_progress
 
 /// A lower high watermark is legal while an ack is under way, so the last poll has to follow the load.
 #[test]
-fn a_final_high_watermark_that_excludes_the_last_acked_record_is_a_violation() {
+fn the_checker_fails_a_run_if_the_final_high_watermark_is_too_low() {
     fails("leader-failover", Invariant::HighWatermark, |history| {
         let is_consumer = |span: &&ClientSpan| matches!(span.client, LoadClient::Consumer(_));
         let consumer_ended = history.spans.iter().find(is_consumer).unwrap().ended;

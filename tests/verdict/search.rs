@@ -26,7 +26,7 @@ struct Results {
 }
 
 #[test]
-fn the_checker_passes_no_history_in_which_a_random_mutation_made_a_response_invalid() {
+fn a_history_with_a_randomly_corrupted_response_never_passes_the_checker() {
     let seed = repeated_seed().unwrap_or_else(rand::random);
     let results = std::thread::scope(|scope| {
         let searches = SCENARIOS.map(|scenario| scope.spawn(move || search(scenario, seed)));

@@ -439,7 +439,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn creating_a_topic_falls_back_to_defaults_only_if_the_broker_rejects_an_omitted_value() {
+    fn topic_create_detects_that_a_broker_has_no_default_replication_factor() {
         let rejected = |code| CallError::Broker {
             addr: ([127, 0, 0, 1], 1).into(),
             code: ErrorCode(code),

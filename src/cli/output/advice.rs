@@ -248,7 +248,7 @@ mod tests {
     use crate::supervisor::Selector;
 
     #[test]
-    fn commands_suggested_in_error_hints_name_the_cluster_unless_it_is_the_default() {
+    fn error_hints_add_the_cluster_flag_for_a_non_default_cluster() {
         let error = StartError::from(DirectoryError::Headless("blue".into()));
         let hints = error.with_advice(&"blue".parse().unwrap()).hints;
         let wipe = hints.iter().find(|hint| hint.contains("--wipe")).unwrap();

@@ -47,7 +47,7 @@ async fn read(consumer: &mut Consumer) -> BTreeMap<u32, Vec<i64>> {
 }
 
 #[tokio::test]
-async fn all_partitions_are_read_up_to_their_initial_end_offsets() {
+async fn the_consumer_reads_each_partition_up_to_the_end_offset_seen_at_startup() {
     let cluster = FakeCluster::start(3).await;
     cluster.topic("t", 3);
     for partition in 0..3 {
@@ -160,7 +160,7 @@ async fn an_unreadable_partition_fails_the_consumer_after_the_timeout() {
 }
 
 #[tokio::test]
-async fn an_unknown_topic_or_partition_is_reported() {
+async fn opening_a_consumer_fails_for_an_unknown_topic_or_partition() {
     let cluster = FakeCluster::start(1).await;
     let missing = Consumer::open(settings(&cluster)).await.err().unwrap();
     assert_eq!(missing.to_string(), "there is no topic \"t\"");

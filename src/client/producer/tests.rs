@@ -123,7 +123,7 @@ async fn the_producer_can_be_configured_to_send_each_record_in_its_own_batch() {
 }
 
 #[tokio::test]
-async fn a_100_kb_record_is_acked_as_the_first_batch_of_a_producer() {
+async fn the_producer_delivers_a_100_kb_record() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
@@ -343,7 +343,7 @@ async fn an_unknown_topic_is_an_error() {
 }
 
 #[tokio::test]
-async fn opening_a_producer_distinguishes_a_refused_producer_id_from_unreachable_brokers() {
+async fn a_producer_reports_why_it_could_not_get_a_producer_id() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 1);
     cluster.withhold_identities();

@@ -91,7 +91,7 @@ fn the_error_for_an_invalid_value_states_the_allowed_values() {
 }
 
 #[test]
-fn the_most_specific_config_source_wins_and_the_rest_are_synonyms() {
+fn config_values_are_listed_from_the_most_to_the_least_specific_source() {
     let settings = Settings::parse(["log.retention.ms=5"]).unwrap();
     let topic = BTreeMap::from([("retention.ms".to_owned(), "1".to_owned())]);
     let dynamic = BTreeMap::from([("log.retention.ms".to_owned(), "3".to_owned())]);
@@ -119,7 +119,7 @@ fn the_most_specific_config_source_wins_and_the_rest_are_synonyms() {
 }
 
 #[test]
-fn topic_configs_fall_back_to_the_settings() {
+fn unset_topic_configs_default_to_the_cluster_settings() {
     let settings = Settings::parse(["message.max.bytes=4096"]).unwrap();
     let none = BTreeMap::new();
     let configs = TopicConfigs::new(&none, DynamicConfigs::default(), &settings);

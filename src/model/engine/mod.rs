@@ -139,7 +139,7 @@ impl Engine {
         self.file().map_or(own, |file| file.limits.outage)
     }
 
-    /// Why the links between the nodes cannot pass through relays (proxies that inject faults); `None` if they can.
+    /// Why the links between the nodes cannot pass through relays; `None` if they can.
     pub fn why_no_relays(&self) -> Option<&'static str> {
         if self.file()?.links.is_none() {
             return Some("the engine has no relays, because its file has no [links]");

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_frame_size_error_identifies_tls_http_and_negative_lengths() {
+    async fn the_frame_size_error_names_the_protocol_of_a_tls_or_http_client() {
         let tls = frames(&[0x16, 0x03, 0x01, 0x02], 65536).await.unwrap_err();
         assert!(tls.to_string().contains("TLS"), "{tls}");
         let http = frames(b"GET / HTTP/1.1\r\n", 65536).await.unwrap_err();

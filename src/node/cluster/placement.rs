@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn down_nodes_fill_the_end_of_the_replica_list_if_too_few_nodes_are_up() {
+    fn replica_placement_lists_live_nodes_before_down_nodes() {
         let mut three = placer(&[1, 2, 3], &[1, 3]);
         assert_eq!(placed(&mut three, 2, 3), [ids(&[1, 3, 2]), ids(&[3, 1, 2])]);
         let mut nobody = placer(&[1, 2], &[]);

@@ -161,7 +161,7 @@ mod tests {
 
     /// The outcome is internally tagged, which not every binary encoding supports.
     #[test]
-    fn the_outcome_of_a_proposal_survives_encoding() {
+    fn the_result_of_a_metadata_change_round_trips_through_encoding() {
         for outcome in [
             MetadataOutcome::Done,
             MetadataOutcome::TooManyPartitions { have: 2, max: 3 },

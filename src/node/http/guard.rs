@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn local_requests_are_allowed() {
+    fn the_http_server_accepts_local_requests() {
         for host in [
             "localhost",
             "localhost:9094",

@@ -212,7 +212,7 @@ mod tests {
     /// Accepting on a socket that does not listen always fails, like accepting without free file
     /// descriptors.
     #[tokio::test]
-    async fn a_failing_accept_is_retried_with_pauses() {
+    async fn the_http_server_does_not_busy_loop_when_accept_fails() {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
         let socket = socket.unwrap();
         let any = SocketAddr::from(([127, 0, 0, 1], 0));

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_claims_leadership_in_a_stale_term_is_treated_as_knowing_no_leader() {
+    fn a_leader_announcement_with_a_stale_term_does_not_replace_the_current_leader() {
         let (log_ends, mut queue) = mpsc::channel(1);
         let leaders = LeaderTable::default();
         let receiver = GossipReceiver {

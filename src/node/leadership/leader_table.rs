@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_ignores_a_late_announcement_of_a_leader_that_stepped_down_in_that_term() {
+    fn a_late_announcement_does_not_reinstate_a_raft_leader_that_stepped_down() {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(0, 5));
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_leader_keeps_announcing_its_step_down_until_another_node_leads() {
+    fn a_node_announces_its_step_down_until_a_new_raft_leader_is_known() {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(0, 5));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_table_notifies_watchers_of_a_new_leader_but_not_of_a_new_log_end_offset() {
+    fn a_log_end_offset_change_does_not_wake_watchers_of_the_leader_table() {
         let leaders = LeaderTable::default();
         let mut changes = leaders.watch();
         leaders.record(info(1, 5));

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_method_is_an_error() {
+    fn a_frame_with_an_unknown_rpc_method_is_rejected() {
         for method in [-1, PeerMethod::ForwardBroker as i32 + 1] {
             let frame = Frame {
                 method,

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_replica_list_in_a_reassignment_has_old_and_new_replicas_but_no_other_raft_voter() {
+    fn a_partition_lists_both_old_and_new_replicas_during_a_reassignment() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
         partition.move_to(&assignment(&[4, 5], Some(1)), 7);
         assert_eq!(partition.replicas, ids(&[4, 5, 1, 2]));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reassignment_stored_without_raft_member_ids_uses_node_ids_instead() {
+    fn a_reassignment_defaults_missing_raft_member_ids_to_node_ids() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
         partition.move_without_member_ids(&assignment(&[4, 2], Some(1)), 7);
         assert_eq!(partition.member(NodeId(4)), MemberId(4));
@@ -269,7 +269,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn canceling_a_reassignment_restores_the_original_replicas_after_any_target_changes(
+        fn canceling_a_reassignment_restores_the_original_replicas(
             original in any_assignment(),
             targets in prop::collection::vec(any_assignment(), 1..5),
         ) {

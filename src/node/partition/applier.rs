@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_keep_the_log_start() {
+    fn restoring_a_snapshot_restores_the_log_start_offset() {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let (mut first, applied) = replica(&dirs[0]);
         let mut batch = BatchBuilder::new();

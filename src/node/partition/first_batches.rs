@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_producer_may_start_mid_sequence_only_by_retrying_its_first_rejected_batch() {
+    fn a_partition_accepts_an_unknown_producers_nonzero_start_sequence_on_retry() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         assert!(!batches.may_begin(&key(51), now), "50 was rejected");
@@ -58,14 +58,14 @@ mod tests {
     }
 
     #[test]
-    fn after_an_unknown_producer_is_rejected_its_batch_with_an_earlier_sequence_is_accepted() {
+    fn an_unknown_producer_can_start_at_a_sequence_before_a_rejected_batch() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(1), now));
         assert!(batches.may_begin(&key(i32::MAX), now), "1 comes after it");
     }
 
     #[test]
-    fn a_new_producer_may_skip_its_rejected_first_batch_once_the_time_to_resend_it_is_over() {
+    fn a_new_producer_can_start_at_a_nonzero_sequence_after_the_resend_timeout() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let later = now + RESEND_WINDOW;
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_batch_with_a_nonzero_sequence_is_rejected_for_each_producer_id_and_epoch() {
+    fn a_partition_initially_rejects_a_nonzero_sequence_from_each_unknown_producer() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let other = BatchKey {

@@ -245,7 +245,7 @@ async fn read_committed_returns_transactional_records_only_after_the_commit() {
 }
 
 #[tokio::test]
-async fn the_shutdown_of_a_leader_does_not_wait_for_an_entry_that_cannot_be_committed() {
+async fn a_partition_leader_shuts_down_without_waiting_for_uncommitted_raft_entries() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     let group = Arc::clone(node.partition.raft());
@@ -369,7 +369,7 @@ fn append() -> AppendRequest {
 }
 
 #[tokio::test]
-async fn a_partition_updates_its_last_rejection_time_when_an_append_times_out_on_a_full_queue() {
+async fn a_partition_records_a_rejection_when_the_append_queue_stays_full() {
     let (queue, _appends) = mpsc::channel(1);
     let last_rejection = LastRejection::default();
     let soon = Instant::now() + Duration::from_millis(10);
@@ -383,7 +383,7 @@ async fn a_partition_updates_its_last_rejection_time_when_an_append_times_out_on
 /// A coordinator loads its log when its node accepts appends again. Batches from before the
 /// interruption have to be in the log by then, or never.
 #[tokio::test]
-async fn the_leader_waits_for_in_flight_appends_even_after_failing_their_produce_requests() {
+async fn the_proposer_finishes_the_in_flight_append_of_a_failed_produce_request() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     let (partition, group) = (&node.partition, node.partition.raft());

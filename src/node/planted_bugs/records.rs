@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_keeps_a_valid_checksum_when_an_injected_bug_corrupts_a_record_value() {
+    fn a_batch_keeps_a_valid_checksum_when_a_planted_bug_corrupts_a_record() {
         let wrong = with_wrong_value(&batch(&["one", "two"])).unwrap();
         assert_eq!(values(&wrong), ["one", "twn"]);
     }
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trigger_counter_fires_when_its_total_reaches_the_next_multiple_of_the_interval() {
+    fn the_trigger_counter_of_a_planted_bug_fires_at_fixed_intervals() {
         let count = TriggerCounter::new();
         let due: Vec<bool> = [60, 39, 1, 250, 49, 1]
             .map(|more| count.crosses(more, 100))

@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_the_only_voter_if_no_other_voter_is_listed_and_it_voted_for_itself() {
+    fn a_node_detects_from_stored_raft_state_whether_it_is_the_only_voter() {
         let is_only = |node, voted_for| {
             let voters = types::Voters::new_with_defaults(vec![[1].into()], [2]);
             let vote = SavedVote {

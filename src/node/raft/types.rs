@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_and_votes_round_trip_through_openraft_types() {
+    fn log_positions_and_votes_round_trip_through_openraft_types() {
         let at = LogPosition { term: 7, index: 9 };
         assert_eq!(position(&log_id(at)), at);
         let saved = SavedVote {

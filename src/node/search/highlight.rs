@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn matching_words_are_highlighted_in_each_text() {
+    fn the_highlighter_marks_matching_words_in_every_text_field() {
         let asked = asked(words("Fox dog"), 0);
         let source = json!({"a": "the FOX, and the dog", "b": {"c": ["no", "a fox"]}, "d": 7});
         let marked = Highlighter::new(&asked).unwrap().mark(&source);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn fragments_are_measured_in_characters() {
+    fn the_highlighter_measures_fragment_length_in_characters() {
         let text = format!("needle 猫猫 {}", "猫".repeat(30));
         let asked = asked(words("needle"), 20);
         let marked = Highlighter::new(&asked)

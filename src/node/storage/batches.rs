@@ -170,7 +170,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_base_offset_set_by_the_leader_must_match_the_local_log() {
+    fn a_follower_rejects_a_batch_with_an_unexpected_base_offset() {
         let patched_entry = patch_at(batch(3, 1, 5), 100).unwrap().payload;
         assert_eq!(
             patch_at(patched_entry.clone(), 100).unwrap().payload,

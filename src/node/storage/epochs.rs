@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_restores_the_end_offset_of_an_epoch_without_records() {
+    fn truncation_removes_later_leader_epochs_from_the_epoch_table() {
         let mut terms = table();
         terms.truncate(Some(5));
         assert_eq!(terms.end_of(2, 0, 10), (2, 10));

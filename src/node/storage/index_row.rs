@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_index_row_of_another_group_or_with_a_flipped_bit_is_rejected() {
+    fn decoding_an_index_row_detects_bit_flips_and_a_wrong_raft_group_id() {
         let row = IndexRow {
             at: LogPosition { term: 2, index: 7 },
             kind: EntryKind::Data,

@@ -297,7 +297,7 @@ mod tests {
     use crate::node::storage::tests::at;
 
     #[test]
-    fn a_checkpoint_does_not_delete_the_new_snapshot_of_a_deleted_and_recreated_log() {
+    fn a_checkpoint_keeps_the_snapshot_of_a_recreated_log() {
         let root = tempfile::tempdir().unwrap();
         let disk = Disk::open(root.path(), Faults::of_directory(root.path())).unwrap();
         disk.create_dir("groups").unwrap();

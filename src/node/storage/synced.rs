@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_synced_wal_batch_number_decodes_as_zero_if_truncated_or_corrupt() {
+    fn a_corrupt_wal_sync_position_decodes_as_zero() {
         let bytes = encode(77);
         assert_eq!(decode(&bytes), 77);
         assert_eq!(decode(&bytes[..LEN - 1]), 0);

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_is_advertised_from_version_zero() {
+    fn the_broker_advertises_zero_as_the_minimum_produce_api_version() {
         let produce = supported_api(0).unwrap();
         assert_eq!(produce.advertised_min, 0);
         assert!(!produce.supports(2) && produce.supports(3));

@@ -70,7 +70,7 @@ fn an_api_versions_response_never_has_tags_in_its_header() {
 }
 
 #[test]
-fn an_unsupported_version_is_distinguished_from_an_unknown_api() {
+fn the_decoder_returns_distinct_errors_for_unknown_apis_and_unsupported_versions() {
     let peeked = |bytes: &'static [u8]| decode_request(Bytes::from_static(bytes)).unwrap_err();
     let future = peeked(&[0, 18, 0, 99, 0, 0, 0, 42, 0xde, 0xad]);
     let FrameError::UnsupportedVersion(head) = future else {
@@ -125,7 +125,7 @@ fn null_and_empty_topic_lists_are_encoded_differently() {
 }
 
 #[test]
-fn a_field_that_the_version_lacks_is_an_encode_error() {
+fn encoding_a_response_fails_if_a_field_is_too_new_for_the_api_version() {
     let body = ResponseKind::Fetch(FetchResponse::default().with_session_id(1));
     let head = RequestHead {
         api_key: 1,
@@ -154,7 +154,7 @@ fn only_supported_versions_are_encoded() {
 }
 
 #[test]
-fn bytes_of_other_protocols_are_refused() {
+fn the_request_decoder_rejects_http_and_tls_bytes() {
     for stranger in [
         &b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"[..],
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc",

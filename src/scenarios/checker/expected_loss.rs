@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_is_expected_loss_if_a_killed_broker_is_allowed_to_lose_acked_records() {
+    fn the_verdict_is_expected_loss_if_the_broker_guarantees_allow_the_loss() {
         let report = checked(killed(losing()), may_lose());
         assert_eq!(
             (report.verdict, report.counts.lost),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_fails_a_run_whose_record_loss_breaks_the_guarantees_of_the_broker() {
+    fn the_checker_fails_a_run_if_record_loss_violates_the_broker_guarantees() {
         let healed = Event::Phase(PhaseMark {
             at: Micros(15),
             phase: Phase::After,

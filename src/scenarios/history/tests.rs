@@ -262,7 +262,7 @@ fn a_history_file_truncated_at_a_line_break_is_read_as_an_unfinished_run() {
 }
 
 #[test]
-fn a_file_truncated_within_a_line_reports_that_line() {
+fn the_history_reader_reports_the_line_number_of_a_truncated_line() {
     let (_, file) = stored();
     assert_eq!(refusal(b""), "the file is empty");
     let cut = file.len() - 3;
@@ -279,7 +279,7 @@ fn a_file_truncated_within_a_line_reports_that_line() {
 }
 
 #[test]
-fn loading_a_history_file_fails_if_a_line_was_changed_removed_or_added() {
+fn the_history_loader_rejects_an_edited_file() {
     let (_, file) = stored();
     let text = String::from_utf8(file).unwrap();
     let edited = text.replace("\"base\":0", "\"base\":1");

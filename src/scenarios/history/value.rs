@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parser_distinguishes_a_truncated_record_value_from_one_written_by_another_run() {
+    fn the_parser_classifies_unexpected_record_values_as_corrupt_or_foreign() {
         let bytes = encode_value(&header(), 64);
         let kind = |bytes: &[u8], run| match parse_value(bytes, run) {
             ParsedValue::Unexpected(kind, _) => Some(kind),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn parsing_keeps_different_record_values_distinct_even_if_their_format_is_unknown() {
+    fn different_record_values_of_unknown_format_get_different_hashes() {
         assert_ne!(parse_value(b"a", 7), parse_value(b"b", 7));
         assert_eq!(parse_value(b"a", 7), parse_value(b"a", 7));
     }

@@ -147,7 +147,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn a_set_stored_as_ranges_counts_and_intersects_like_a_set_of_single_values(
+        fn a_value_set_computes_the_size_and_intersection_of_random_ranges(
             a in proptest::collection::vec((0u64..60, 0u64..9), 0..9),
             b in proptest::collection::vec((0u64..60, 0u64..9), 0..9),
         ) {

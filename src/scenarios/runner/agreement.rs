@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_may_disagree_on_broker_hosts_but_not_on_ports_controller_or_cluster_id() {
+    fn the_check_fails_if_nodes_disagree_on_ports_controller_or_cluster_id() {
         let known = BTreeMap::from([(ONE, address("127.0.0.1:9092"))]);
         let check =
             |change: fn(&mut ClusterView)| other_addresses(&views(change), &known).map_err(drop);

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn decoding_a_fetch_skips_the_records_of_an_aborted_transaction_up_to_its_abort_marker() {
+    fn the_workload_skips_fetched_records_of_an_aborted_transaction() {
         let bytes = transactions(TransactionResult::Abort);
         let values = |data| {
             let fetched = read(data, Bounds { from: 0, to: 9 }, RUN, 0);

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_observer_ignores_a_reported_leader_with_a_stale_leader_epoch() {
+    fn the_metadata_observer_ignores_a_partition_leader_with_a_stale_epoch() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
         assert_eq!(leaders.of(partition), None);
         for (epoch, leader) in [(2, 1), (3, 2), (2, 1), (3, 3)] {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_observer_accepts_an_exited_node_as_leader_again_only_in_a_higher_epoch() {
+    fn the_observer_ignores_stale_metadata_that_names_an_exited_node_as_leader() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
         leaders.note(partition, 2, NodeId(1));
         leaders.exited(NodeId(2));

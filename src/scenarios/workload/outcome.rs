@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn success_and_duplicate_sequence_responses_count_as_acks_even_without_an_offset() {
+    fn the_producer_treats_a_duplicate_sequence_error_as_an_ack() {
         assert_eq!(
             answered(0, 7),
             (ProduceOutcome::Ok { base: 7 }, AttemptDecision::Appended)
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_produce_error_that_does_not_rule_out_an_append_is_classified_as_an_unknown_outcome() {
+    fn the_workload_classifies_an_ambiguous_produce_error_as_an_unknown_outcome() {
         for code in [-1, 5, 6, 7, 20] {
             assert!(
                 matches!(answered(code, -1), (ProduceOutcome::Unknown { .. }, _)),

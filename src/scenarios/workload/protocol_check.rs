@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_for_a_topic_lists_only_that_topic() {
+    fn the_protocol_check_rejects_a_metadata_response_with_missing_or_extra_topics() {
         use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
         use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
         let listed = |names: &[&str]| {

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn the_recorder_detects_a_reused_producer_id_and_a_throttle_time_above_the_limit() {
+    fn the_recorder_detects_reused_producer_ids_and_excessive_throttle_times() {
         let mut header = HistoryBuilder::new().cut().header;
         let limit = Micros::of(Duration::from_secs(2));
         header.limits = Some(GapLimits {

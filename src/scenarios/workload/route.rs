@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unresponsive_broker_is_skipped_while_another_responds() {
+    fn the_workload_skips_an_unresponsive_broker_when_choosing_the_next_broker() {
         let mut route = route();
         let silence = |route: &mut BrokerRotation| {
             let addr = SocketAddr::from(([127, 0, 0, 1], 1));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_tries_a_newly_reported_leader_once_and_then_the_other_brokers_in_turn() {
+    fn a_client_tries_the_other_brokers_in_turn_if_the_partition_leader_fails() {
         let mut route = route();
         let mut next = |leader| {
             route.follow(Some(NodeId(leader)));

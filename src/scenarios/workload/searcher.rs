@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_searcher_records_a_hit_as_unexpected_if_it_cannot_identify_the_produced_value() {
+    fn the_search_workload_records_unrecognized_hits_as_unexpected() {
         let found = vec![
             hit(0, 1, None),
             hit(0, 2, Some("x")),

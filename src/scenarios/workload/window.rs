@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_failure_the_producer_awaits_in_flight_batches_then_retries_only_the_oldest() {
+    fn the_producer_retries_only_the_oldest_batch_after_a_failure() {
         let mut window = window(3);
         assert_eq!(window.settle(1, AttemptDecision::Retry), NextStep::None);
         assert!(window.launch().is_none(), "two are still under way");
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_producer_takes_a_new_id_after_repeated_sequence_errors_on_its_oldest_batch() {
+    fn the_producer_requests_a_new_producer_id_after_repeated_sequence_errors() {
         let mut window = window(1);
         for _ in 1..MAX_SEQUENCE_ERRORS {
             assert_eq!(
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_can_send_again_after_it_gives_up_on_its_only_in_flight_batch() {
+    fn abandoning_a_batch_frees_room_in_the_producers_send_window() {
         let mut window = window(1);
         let next = window.settle(0, AttemptDecision::GiveUp);
         assert_eq!(next, NextStep::Elsewhere);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn the_producer_keeps_pending_batches_if_sequence_errors_do_not_affect_the_oldest_one() {
+    fn sequence_errors_on_a_later_batch_do_not_discard_pending_batches() {
         let mut window = window(2);
         window.settle(0, AttemptDecision::Retry);
         for _ in 0..2 * MAX_SEQUENCE_ERRORS {

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn resuming_restores_the_state_from_before_the_pause() {
+    fn a_resumed_node_returns_to_the_state_from_before_the_pause() {
         let mut node = running(7);
         for state in [NodeState::Starting, NodeState::Ready] {
             assert_eq!(node.state(), state);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exit_is_unexpected_unless_it_was_requested() {
+    fn the_supervisor_marks_an_unrequested_node_exit_as_a_crash() {
         let mut node = running(7);
         node.kill();
         assert!(!node.on_exit(ProcessExit::Code(0)));

@@ -277,7 +277,7 @@ impl Supervisor {
     }
 
     /// Spawns a task that notifies the event loop whenever the faults injected into client connections change. Does
-    /// nothing if the cluster has no proxies for client connections.
+    /// nothing if the cluster has no relays for client connections.
     pub fn watch_faults(&mut self) {
         let Some(mut faults) = self.clients.as_ref().map(ClientRelays::watch) else {
             return;

@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_supervisor_reports_a_leader_only_if_a_majority_names_it_and_no_node_disagrees() {
+    fn the_supervisor_reports_no_raft_leader_while_the_nodes_disagree() {
         let [one, two] = [1, 2].map(|id| (NodeId(id), 0));
         assert_eq!(agreed(&[one, one], 3), Some(one));
         assert_eq!(agreed(&[one, one, two], 3), None);

@@ -284,7 +284,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_node_selector_round_trips_through_text_and_parsing_never_panics(text in ".{0,24}") {
+        fn a_node_selector_round_trips_through_text(text in ".{0,24}") {
             if let Ok(selector) = text.parse::<Selector>() {
                 prop_assert_eq!(selector.to_string().parse(), Ok(selector));
             }

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_control_server_delays_a_request_until_the_cluster_status_lists_the_nodes() {
+    async fn the_control_server_delays_requests_until_the_node_list_is_known() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = UserDirs {
             data_home: root.path().to_owned(),

@@ -196,7 +196,7 @@ impl ClusterHandle {
     }
 
     /// Asks the supervisor for a summary of the Kafka client traffic so far. Fails if the cluster is unreachable, or
-    /// runs without the proxies that record this traffic.
+    /// runs without the relays that record this traffic.
     pub async fn activity(&self) -> Result<Activity, ControlError> {
         self.request(&Request::Activity, ANSWER_TIMEOUT).await
     }

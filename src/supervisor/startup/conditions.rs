@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn startup_waits_for_a_node_that_follows_an_older_leader() {
+    fn startup_is_incomplete_while_a_node_follows_an_old_metadata_leader() {
         let new = facts(&[2, 3], Some((2, 5)), Some(9));
         let old = facts(&[1, 2], Some((1, 4)), Some(8));
         let conditions = StartConditions::new(3, AwaitedNodes::All, StartKind::First);
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn startup_waits_for_all_nodes_a_majority_or_none_depending_on_the_wait_option() {
+    fn the_wait_option_sets_how_many_nodes_must_be_ready_at_startup() {
         let mut up = facts(&[2], Some((1, 1)), Some(4));
         up.serving = true;
         up.brokers = Some(2);

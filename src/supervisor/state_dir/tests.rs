@@ -60,7 +60,7 @@ fn a_cluster_directory_cannot_be_locked_again_until_its_lock_is_released() {
 }
 
 #[test]
-fn checking_whether_a_directory_is_locked_does_not_make_a_concurrent_lock_attempt_fail() {
+fn a_directory_can_be_locked_while_another_thread_polls_the_lock_state() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let claimed = taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());
@@ -83,7 +83,7 @@ fn checking_whether_a_directory_is_locked_does_not_make_a_concurrent_lock_attemp
 }
 
 #[test]
-fn loading_renames_the_cluster_config_file_if_it_and_its_backup_are_corrupt() {
+fn an_unrecoverable_cluster_config_file_is_renamed_with_the_suffix_bad() {
     let root = tempfile::tempdir().unwrap();
     let claimed = taken(claim(&user_dirs(root.path()), &name(), &DataLocation::Default).unwrap());
     let dir = claimed.dir();
@@ -151,7 +151,7 @@ fn a_cluster_name_maps_to_one_directory() {
 }
 
 #[test]
-fn cleanup_removes_only_directories_of_ephemeral_clusters_that_no_longer_run() {
+fn cleanup_removes_the_directory_of_an_abandoned_ephemeral_cluster() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let claimed = taken(claim(&user_dirs, &name(), &DataLocation::Ephemeral).unwrap());

@@ -32,7 +32,7 @@ async fn the_planted_bug_that_acks_during_shutdown_loses_acked_records() {
 }
 
 #[tokio::test]
-async fn the_injected_ack_before_sync_bug_loses_acked_records_when_all_nodes_are_killed() {
+async fn the_planted_bug_that_acks_before_fsync_loses_acked_records() {
     let cluster = infested("ack-before-sync").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
@@ -71,7 +71,7 @@ async fn the_planted_bug_that_acks_without_a_majority_loses_acked_records() {
 }
 
 #[tokio::test]
-async fn the_injected_ack_as_follower_bug_makes_followers_ack_records_and_drop_them() {
+async fn the_planted_ack_as_follower_bug_loses_acked_records() {
     let cluster = infested("ack-as-follower").await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;
@@ -89,7 +89,7 @@ async fn the_injected_ack_as_follower_bug_makes_followers_ack_records_and_drop_t
 }
 
 #[tokio::test]
-async fn the_deliberate_off_by_one_bug_makes_produce_return_a_wrong_offset_after_a_restart() {
+async fn a_planted_bug_makes_acked_offsets_off_by_one_after_a_restart() {
     let cluster = infested("offset-off-by-one-after-restart").await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;

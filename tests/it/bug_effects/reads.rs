@@ -13,7 +13,7 @@ use crate::support::wait::until;
 const PARTITION: TopicPartition = TopicPartition(0, 0);
 
 #[tokio::test]
-async fn the_high_watermark_goes_back_if_a_deliberate_bug_lets_a_new_leader_serve_too_early() {
+async fn a_planted_bug_makes_the_high_watermark_decrease_after_a_failover() {
     let cluster = infested("serve-before-own-commit").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let action = async {
@@ -111,7 +111,7 @@ async fn the_planted_bug_that_skips_a_fetched_batch_makes_a_consumer_miss_record
 }
 
 #[tokio::test]
-async fn planted_bug_metadata_disagrees_is_visible_to_clients() {
+async fn the_planted_metadata_bug_makes_one_node_report_too_few_replicas() {
     let cluster = infested("metadata-disagrees").await;
     let topic = NewTopic {
         name: "orders".to_owned(),

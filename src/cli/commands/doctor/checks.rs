@@ -336,14 +336,14 @@ mod tests {
     }
 
     #[test]
-    fn doctor_requires_enough_open_files_for_both_the_supervisor_and_a_node() {
+    fn doctor_requires_a_higher_open_file_limit_for_a_large_cluster() {
         assert_eq!(files_needed(1), files_needed(3));
         assert!(files_needed(16) > 240 * 5);
         assert!(files_needed(17) > MAX_CONNECTIONS);
     }
 
     #[test]
-    fn the_hint_for_raising_the_open_file_limit_asks_for_root_only_above_the_hard_limit() {
+    fn the_doctor_command_suggests_root_access_to_raise_the_hard_open_file_limit() {
         assert_eq!(file_limit(4000, 4000, 4000).problem, None);
         let within = fix(file_limit(1024, 8000, 4000)).unwrap();
         assert!(within.starts_with("ulimit -n 4000"), "{within}");
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn the_doctor_command_tolerates_a_port_clash_between_clusters_only_for_a_new_cluster() {
+    fn the_doctor_command_tolerates_a_new_clusters_port_clash_with_another_cluster() {
         let conflict = |user: Option<&str>, stored: Option<&str>| PortConflict {
             taken: PortTaken {
                 port: 9092,

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_directory_is_checked_through_its_nearest_parent() {
+    fn the_disk_check_uses_the_nearest_existing_parent_of_a_missing_directory() {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(existing(&root.path().join("a/b")), root.path());
         assert_eq!(existing(root.path()), root.path());
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn severity_rises_as_free_space_falls() {
+    fn doctor_reports_a_higher_severity_as_free_disk_space_shrinks() {
         let space = |free| free_space(Path::new("/data"), free);
         let severity = |free| space(free).problem.map(|problem| problem.severity);
         assert_eq!(severity(3 << 30), None);

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_reader_returns_each_line_once_and_only_when_it_is_complete() {
+    fn the_log_reader_returns_each_complete_line_once() {
         let place = tempfile::tempdir().unwrap();
         let path = place.path().join("node.log");
         let mut file = File::create(&path).unwrap();

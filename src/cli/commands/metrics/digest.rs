@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn latency_is_computed_since_node_start_if_no_request_arrived_between_scrapes() {
+    fn an_idle_node_shows_the_latency_measured_since_startup() {
         let figures = digest(&three_scrapes()).unwrap();
         let fetch = figures.fetch.latency.unwrap();
         assert_eq!(fetch.over, LatencyScope::SinceStart);

@@ -154,7 +154,7 @@ h_bucket{le=\"+Inf\"} 2
 ";
 
     #[test]
-    fn samples_are_found_by_name_and_label() {
+    fn scraped_metric_values_are_found_by_name_and_label() {
         let scrape = Scrape::parse(TEXT).unwrap();
         assert_eq!(scrape.sum("a_total", &[]), Some(48.0));
         assert_eq!(scrape.sum("a_total", &[("topic", "a\"b\\c\nd")]), Some(3.0));

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn matches_are_highlighted_in_place() {
+    fn search_matches_are_highlighted_inside_the_printed_document() {
         let marks =
             |path: &str, text: &str| Highlights::from([(path.to_owned(), vec![text.to_owned()])]);
         let document = raw(r#"{"a":{"b":["one two","two"]},"c":"two"}"#);

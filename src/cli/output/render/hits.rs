@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sort_field_that_no_hit_has_causes_a_warning() {
+    fn search_output_warns_if_the_sort_field_is_missing_from_all_hits() {
         let mut hit = json!({ "_index": "orders", "_partition": 0, "_offset": 7, "_source": {} });
         hit["sort"] = json!([null]);
         assert!(found(&hit).warnings()[1].starts_with("no hit has the field"));

@@ -38,7 +38,7 @@ fn at_most_five_batches_are_in_flight() {
 }
 
 #[test]
-fn the_producer_uses_a_timed_out_leader_again_as_soon_as_the_leader_epoch_increases() {
+fn a_higher_leader_epoch_ends_the_producers_backoff_from_a_broker() {
     let mut queue = queue();
     let now = Instant::now();
     queue.lose_leader(LEADER.node, Some(now + std::time::Duration::from_secs(1)));
@@ -50,7 +50,7 @@ fn the_producer_uses_a_timed_out_leader_again_as_soon_as_the_leader_epoch_increa
 }
 
 #[test]
-fn the_queue_keeps_its_known_leader_when_a_request_to_a_non_leader_fails() {
+fn the_producer_remembers_the_partition_leader_when_another_broker_fails() {
     let mut queue = queue();
     queue.lose_leader(NodeId(2), None);
     assert!(!queue.wants_leader());

@@ -205,7 +205,7 @@ async fn responses_are_sent_in_request_order() {
 }
 
 #[tokio::test]
-async fn a_request_that_must_run_alone_waits_for_earlier_pipelined_requests() {
+async fn a_non_pipelined_request_starts_only_after_earlier_requests_finish() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"p1", b"p2", b"p3", b"h4", b"p5"] {
@@ -242,7 +242,7 @@ async fn the_number_of_pipelined_requests_is_limited() {
 }
 
 #[tokio::test]
-async fn a_connection_survives_a_request_that_needs_no_response_but_not_a_fatal_error() {
+async fn the_broker_keeps_a_connection_open_until_a_fatal_error() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"s1", b"e2", b"f3"] {
@@ -324,7 +324,7 @@ async fn a_connection_is_closed_if_its_first_request_is_not_complete_in_time() {
 }
 
 #[tokio::test]
-async fn a_connection_is_closed_when_it_is_idle_or_its_frame_stays_incomplete() {
+async fn the_broker_closes_idle_and_stalled_connections() {
     let bench = bench(Limits {
         frame_deadline: Duration::from_millis(20),
         idle: Duration::from_millis(60),
@@ -479,7 +479,7 @@ async fn shutdown_finishes_in_flight_requests_and_starts_no_new_ones() {
 }
 
 #[tokio::test]
-async fn shutdown_closes_a_connection_whose_request_exceeds_the_drain_timeout() {
+async fn shutdown_closes_a_busy_connection_after_the_drain_timeout() {
     let mut bench = bench(Limits {
         drain: Duration::from_millis(20),
         ..default_limits()

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn api_versions_reports_transaction_version_2_as_finalized_from_v3() {
+    fn the_api_versions_response_advertises_transaction_version_2() {
         for version in 0..=4 {
             let answer = handle(version, &named("a", "1"));
             let levels = answer.finalized_features.iter();
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_api_versions_request_gets_only_the_version_range_of_that_api() {
+    fn the_unsupported_version_response_lists_only_the_api_versions_api() {
         let answer = unsupported_version();
         assert_eq!(answer.error_code, 35);
         assert_eq!(answer.api_keys.len(), 1);

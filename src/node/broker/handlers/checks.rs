@@ -166,7 +166,7 @@ mod tests {
     };
 
     #[test]
-    fn the_leader_epoch_is_checked_before_leadership() {
+    fn a_leader_epoch_error_takes_precedence_over_a_not_leader_error() {
         assert_eq!(check_leader(LEADER, 5), Ok(()));
         assert_eq!(check_leader(LEADER, -1), Ok(()));
         for serving in [LEADER, FOLLOWER] {

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_without_a_leader_has_no_error() {
+    fn the_response_has_no_error_code_for_a_leaderless_partition() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         fixture.kill(1);

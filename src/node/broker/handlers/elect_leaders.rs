@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preferred_election_requires_a_current_leader_that_is_not_the_preferred_one() {
+    fn a_preferred_leader_election_is_accepted_only_if_another_replica_leads() {
         assert_eq!(code(check(PREFERRED, Some(2))), 0);
         assert_eq!(code(check(PREFERRED, Some(1))), 84);
         assert_eq!(code(check(PREFERRED, None)), 80);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_for_all_partitions_omits_unchanged_ones_from_the_response() {
+    fn electing_leaders_for_all_partitions_reports_no_unchanged_partitions() {
         let counts = |request: &ElectLeadersRequest| -> Vec<usize> {
             let topics = respond(request, &answers()).replica_election_results;
             topics

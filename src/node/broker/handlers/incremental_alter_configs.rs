@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn incremental_alter_configs_rejects_invalid_values_and_list_operations_on_non_lists() {
+    fn incremental_alter_configs_rejects_invalid_operations() {
         let list = |words: &str| ListChange {
             words: words.to_owned(),
             default: "delete".to_owned(),

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_null_topic_list_selects_all_topics_and_an_empty_list_selects_none_after_v0() {
+    fn a_metadata_request_with_a_null_topic_list_returns_all_topics() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         fixture.topic("__consumer_offsets", 1);
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn topic_auto_creation_returns_a_retriable_error_for_a_timeout_but_not_for_a_bad_name() {
+    fn topic_auto_creation_maps_transient_errors_to_leader_not_available() {
         let judge = |code| retriable(&ApiError::new(code, "")).code();
         assert_eq!(judge(ResponseError::RequestTimedOut), 5);
         assert_eq!(judge(ResponseError::TopicAlreadyExists), 5);

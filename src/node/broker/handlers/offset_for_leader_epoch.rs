@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_without_records_ends_where_the_log_does() {
+    fn an_empty_leader_epoch_ends_at_the_log_end_offset() {
         assert_eq!(epoch_end(9, UNKNOWN, (9, 5, 100)), (9, 100));
         assert_eq!(epoch_end(7, UNKNOWN, (9, 5, 100)), (5, 100));
         assert_eq!(epoch_end(7, UNKNOWN, (9, -1, 100)), (7, 100));

@@ -56,7 +56,7 @@ fn a_reassignment_adds_all_new_voters_before_it_removes_an_old_one() {
 }
 
 #[test]
-fn a_canceled_reassignment_adds_the_original_replicas_back_and_removes_new_learners() {
+fn canceling_a_reassignment_restores_the_original_replicas() {
     let mut partition = moving(&[1, 2, 3], &[1, 4]);
     partition.move_to(&partition.original(), 8);
     let step = |voters, learners| {
@@ -83,7 +83,7 @@ fn a_reassignment_does_not_complete_during_joint_consensus() {
 }
 
 #[test]
-fn a_reassignment_needs_all_target_replicas_up_but_a_cancellation_only_a_majority() {
+fn a_reassignment_requires_all_target_replicas_to_be_up() {
     let mut partition = moving(&[1, 2, 3], &[1, 2, 4]);
     let members = members(&partition, &[1, 2, 3], &[4]);
     let required = |partition: &PartitionImage, down: &[u64]| {
@@ -103,7 +103,7 @@ fn a_reassignment_needs_all_target_replicas_up_but_a_cancellation_only_a_majorit
 }
 
 #[test]
-fn a_reassignment_does_not_wait_for_a_down_voter_outside_the_target_replica_list() {
+fn a_reassignment_requires_only_the_target_replicas_to_be_up() {
     let mut partition = moving(&[1], &[1]);
     let target = Assignment {
         extra_voter: Some(NodeId(2)),

@@ -233,13 +233,13 @@ mod tests {
     }
 
     #[test]
-    fn of_two_replicas_with_empty_logs_only_the_lower_node_id_forces_a_membership_change() {
+    fn recovery_picks_the_lower_node_id_if_both_replicas_have_empty_logs() {
         let [one, two] = [1, 2].map(|node| report(node, None, RecoveryState::Complete));
         assert_eq!((forces(&one, &two), forces(&two, &one)), (Some(6), None));
     }
 
     #[test]
-    fn a_learner_forces_a_membership_change_only_if_no_other_member_is_ahead_or_electable() {
+    fn a_learner_forces_a_membership_change_only_if_it_is_the_best_surviving_replica() {
         let learner = report(2, Some(9), RecoveryState::Complete);
         let lost = |index| {
             let to = LogPosition { term: 1, index };
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_forces_a_membership_change_if_a_replicas_log_lists_outdated_voters() {
+    fn recovery_forces_a_raft_membership_change_if_a_replica_has_outdated_voters() {
         let naming = |voters: &[u64]| ReplicaReport {
             configurations: Some(vec![voters.iter().copied().map(MemberId).collect()]),
             ..report(1, Some(9), RecoveryState::Complete)

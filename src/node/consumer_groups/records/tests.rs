@@ -43,7 +43,7 @@ fn offset(leader_epoch: i32, expires_at: Option<i64>) -> OffsetValue {
 }
 
 #[test]
-fn an_offset_value_is_written_in_version_four() {
+fn a_committed_offset_is_encoded_with_schema_version_4() {
     let golden = b"\x00\x04\
         \x00\x00\x00\x00\x00\x00\x01\x02\
         \x00\x00\x00\x05\
@@ -76,7 +76,7 @@ fn an_offset_value_with_4096_bytes_of_metadata_round_trips() {
 }
 
 #[test]
-fn older_offset_values_are_read() {
+fn the_decoder_reads_committed_offset_records_of_versions_0_to_3() {
     let body = b"\x00\x00\x00\x00\x00\x00\x01\x02\x00\x01m\x00\x00\x00\x00\x00\x00\x00\x01";
     let version_0 = [&[0, 0][..], body].concat();
     let version_1 = [&[0, 1][..], body, &9_i64.to_be_bytes()].concat();
@@ -173,7 +173,7 @@ fn topic_names_are_decoded_from_the_subscription_metadata_of_a_consumer() {
 }
 
 #[test]
-fn an_oversized_count_is_rejected_before_allocating() {
+fn decoding_rejects_group_metadata_with_an_oversized_member_count() {
     let lie = b"\x00\x03\x00\x00\x00\x00\x00\x03\xff\xff\xff\xff\
         \x00\x00\x00\x00\x00\x00\x00\x02\x7f\xff\xff\xff";
     assert_eq!(GroupValue::decode(lie), Err(RecordError::Short));

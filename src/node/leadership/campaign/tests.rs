@@ -50,7 +50,7 @@ fn end(term: u64, index: u64) -> LogPosition {
 }
 
 #[test]
-fn voters_may_campaign_if_none_of_them_can_reach_the_leader() {
+fn a_voter_is_allowed_to_campaign_if_no_voter_can_reach_the_leader() {
     let peers = table(&[(1, peer(false, &[1, 2, 3])), (3, peer(true, &[2, 3]))]);
     assert!(view(2, &peers, 1).may_campaign());
 }
@@ -112,7 +112,7 @@ impl Links {
 }
 
 #[test]
-fn a_voter_may_campaign_exactly_when_it_reaches_a_majority_and_the_leader_does_not() {
+fn a_voter_in_the_majority_campaigns_only_if_the_leader_is_isolated() {
     for links in Links::every_set() {
         for (leader, me) in VOTERS.iter().flat_map(|a| VOTERS.map(|b| (*a, b))) {
             let reached_by = |a: NodeId| {
@@ -136,13 +136,13 @@ fn a_follower_does_not_campaign_while_it_awaits_the_first_ping_of_a_live_leader(
 }
 
 #[test]
-fn a_leader_that_reports_reaching_no_majority_is_replaced() {
+fn a_follower_can_campaign_if_the_raft_leader_cannot_reach_a_majority() {
     let peers = table(&[(1, peer(true, &[1])), (3, peer(true, &[1, 2, 3]))]);
     assert!(view(2, &peers, 1).may_campaign());
 }
 
 #[test]
-fn a_voter_may_campaign_against_a_reachable_leader_that_has_restarted() {
+fn a_voter_is_allowed_to_campaign_after_the_leader_restarts() {
     let peers = table(&[(1, peer(true, &[1, 2, 3])), (3, peer(true, &[1, 2, 3]))]);
     let restarted = VoterView {
         me: NodeId(2),
@@ -192,7 +192,7 @@ fn a_node_postpones_its_campaign_only_once_for_the_same_ongoing_election() {
 }
 
 #[test]
-fn a_node_does_not_mistake_a_past_election_or_its_own_campaign_for_a_rival_candidate() {
+fn a_candidate_does_not_delay_an_election_if_there_is_no_rival_candidate() {
     let now = Instant::now();
     let mut campaign = opened(now);
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
@@ -212,7 +212,7 @@ fn a_node_does_not_mistake_a_past_election_or_its_own_campaign_for_a_rival_candi
 }
 
 #[test]
-fn each_further_campaign_waits_longer_up_to_a_limit() {
+fn the_delay_between_election_attempts_doubles_up_to_a_limit() {
     let mut now = Instant::now();
     let mut campaign = opened(now);
     for factor in [1, 2, 4, 8, 8] {
@@ -254,7 +254,7 @@ fn the_election_backoff_doubles_with_each_new_term_up_to_a_limit() {
 }
 
 #[test]
-fn with_equal_logs_the_voter_that_is_later_in_the_replica_list_delays_its_campaign() {
+fn replica_order_decides_which_voter_campaigns_first_when_logs_are_equal() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (2, peer(true, &[2, 3]))]);
     let mut second = opened(now);
@@ -279,7 +279,7 @@ fn a_voter_delays_its_campaign_if_a_preferred_replica_has_not_reported_its_log_e
 }
 
 #[test]
-fn a_node_campaigns_after_the_timeout_even_if_peer_log_positions_are_missing() {
+fn a_node_campaigns_when_the_wait_for_peer_log_positions_times_out() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let mut campaign = opened(now);

@@ -84,7 +84,7 @@ impl Bench {
 }
 
 #[test]
-fn a_peer_that_never_pinged_is_up_until_the_ping_timeout() {
+fn the_detector_marks_a_peer_down_if_no_ping_arrives_within_the_timeout() {
     let mut bench = Bench::new();
     bench.run(249);
     assert!(bench.state().alive);
@@ -167,7 +167,7 @@ fn a_handshake_from_a_peer_makes_the_node_connect_back_to_that_peer() {
 }
 
 #[test]
-fn a_ping_triggers_a_peer_state_update_only_if_it_reports_a_change() {
+fn the_detector_publishes_peer_state_only_when_a_ping_changes_that_state() {
     let mut bench = Bench::linked();
     for _ in 0..20 {
         bench.run(200);
@@ -179,7 +179,7 @@ fn a_ping_triggers_a_peer_state_update_only_if_it_reports_a_change() {
 }
 
 #[test]
-fn missing_pings_mark_a_peer_down_despite_open_streams() {
+fn the_failure_detector_marks_a_connected_peer_down_when_pings_stop() {
     let mut bench = Bench::linked();
     bench.run(249);
     assert!(bench.state().alive);
@@ -218,7 +218,7 @@ fn the_detector_marks_a_disconnected_peer_down_as_soon_as_a_reconnect_is_refused
 }
 
 #[test]
-fn the_detector_ignores_a_failed_connect_that_began_before_the_peer_disconnected() {
+fn an_outdated_connection_failure_does_not_mark_a_peer_down() {
     let mut bench = Bench::linked();
     let began = bench.now;
     bench.run(5);
@@ -232,7 +232,7 @@ fn the_detector_ignores_a_failed_connect_that_began_before_the_peer_disconnected
 }
 
 #[test]
-fn a_failed_dial_does_not_mark_a_peer_with_an_open_inbound_stream_down() {
+fn a_peer_stays_marked_up_while_an_inbound_connection_is_open() {
     let mut bench = Bench::linked();
     bench.lost();
     bench.ended();
@@ -254,7 +254,7 @@ fn the_detector_does_not_mark_a_peer_down_when_a_connection_attempt_times_out() 
 }
 
 #[test]
-fn a_peer_is_marked_down_once_both_connections_are_lost_and_reconnecting_fails() {
+fn a_disconnected_peer_is_marked_down_when_reconnecting_fails() {
     let mut bench = Bench::linked();
     let effects = bench.on(PeerEvent::AcceptedLost);
     assert!(
@@ -306,7 +306,7 @@ fn the_failure_detector_marks_a_restarted_peer_as_up_after_the_handshake() {
 }
 
 #[test]
-fn a_peer_still_counts_as_connected_when_its_inbound_stream_is_replaced() {
+fn replacing_an_inbound_stream_does_not_mark_the_peer_as_disconnected() {
     let mut bench = Bench::linked();
     bench.on(PeerEvent::Accepted { boot: BOOT });
     let effects = bench.on(PeerEvent::AcceptedLost);
@@ -315,7 +315,7 @@ fn a_peer_still_counts_as_connected_when_its_inbound_stream_is_replaced() {
 }
 
 #[test]
-fn the_failure_detector_does_not_count_its_own_stall_toward_a_peers_ping_timeout() {
+fn the_failure_detector_does_not_mark_a_peer_down_after_a_local_stall() {
     let mut bench = Bench::linked();
     bench.run(200);
     bench.now += Duration::from_secs(10);
@@ -329,7 +329,7 @@ fn the_failure_detector_does_not_count_its_own_stall_toward_a_peers_ping_timeout
 }
 
 #[test]
-fn a_stall_of_the_failure_detector_gives_a_peer_at_most_one_extra_ping_timeout() {
+fn the_detector_marks_a_silent_peer_down_one_ping_timeout_after_a_local_stall() {
     let mut bench = Bench::linked();
     bench.now += Duration::from_secs(10);
     bench.ping(&[2, 3]);
@@ -352,7 +352,7 @@ fn timer_ticks_that_are_2_ms_late_do_not_extend_the_ping_timeout() {
 }
 
 #[test]
-fn the_failure_detector_sends_an_almost_due_ping_early_when_it_receives_a_ping() {
+fn an_incoming_ping_makes_the_failure_detector_send_the_next_ping_early() {
     let mut bench = Bench::linked();
     bench.run(20);
     assert!(!bench.ping(&[2, 3]).ping, "ours went out just now");
@@ -376,7 +376,7 @@ fn peers_are_tracked_independently() {
 }
 
 #[test]
-fn events_of_an_unknown_node_are_ignored() {
+fn the_failure_detector_ignores_events_from_an_unknown_node() {
     let mut bench = Bench::new();
     let event = PeerEvent::Accepted { boot: BOOT };
     let effects = bench.detector.on(NodeId(9), bench.now, event);

@@ -86,7 +86,7 @@ async fn requests_of_one_raft_group_reach_a_peer_in_send_order_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_payload_is_sent_and_an_oversized_one_is_rejected_by_the_sender() {
+async fn the_bulk_channel_accepts_payloads_only_up_to_the_size_limit() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let large = vec![3; 40 << 20];
@@ -101,7 +101,7 @@ async fn a_large_payload_is_sent_and_an_oversized_one_is_rejected_by_the_sender(
 }
 
 #[tokio::test]
-async fn a_call_without_an_answer_times_out() {
+async fn a_call_to_a_peer_times_out_if_no_response_arrives() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let timeout = Duration::from_millis(20);

@@ -89,7 +89,7 @@ async fn pair() -> (Plan, [Relay; 2], Vec<Node>) {
 }
 
 #[tokio::test]
-async fn peers_connected_through_proxies_exchange_rpcs_on_the_control_and_bulk_channels() {
+async fn nodes_exchange_rpcs_through_relays() {
     let (_plan, _relays, nodes) = pair().await;
     for channel in [Channel::Control, Channel::Bulk] {
         assert_eq!(nodes[0].call(2, channel, b"hi").await.unwrap(), "node-1:hi");
@@ -143,7 +143,7 @@ async fn a_stopped_node_behind_a_relay_is_marked_down_at_once() {
 }
 
 #[tokio::test]
-async fn a_peer_that_accepts_but_never_responds_is_marked_down_by_timeout() {
+async fn a_peer_is_marked_down_if_the_handshake_times_out() {
     let mute = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let plan = Plan::new(2);
     let mut spec = plan.spec(1);

@@ -157,7 +157,7 @@ async fn a_node_rejects_a_peer_rpc_that_lacks_the_hello_handshake() {
 }
 
 #[tokio::test]
-async fn a_peer_cannot_open_a_second_grpc_stream_on_a_connection_even_after_the_first_ends() {
+async fn a_peer_cannot_reuse_a_connection_for_a_second_grpc_stream() {
     let mut rude = RawPeer::new().await;
     let mut request = Request::new(tokio_stream::empty::<Batch>());
     let metadata = request.metadata_mut();
@@ -169,7 +169,7 @@ async fn a_peer_cannot_open_a_second_grpc_stream_on_a_connection_even_after_the_
 }
 
 #[tokio::test]
-async fn a_peer_connection_is_replaced_by_a_newer_one_but_not_by_an_older_one() {
+async fn a_node_keeps_only_the_newest_connection_from_a_peer() {
     let plan = Plan::new(2);
     let link = PeerLink::new(plan.spec(1).peers[0].clone());
     let hello = |boot, attempt| super::super::hello::PeerHello {

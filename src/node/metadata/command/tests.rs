@@ -53,7 +53,7 @@ fn a_topic_name_is_unique_and_reusable_after_deletion() {
 }
 
 #[test]
-fn creating_a_topic_stores_the_lowest_unallocated_producer_id_in_its_metadata() {
+fn a_new_topic_stores_the_next_unallocated_producer_id() {
     let mut image = MetadataImage::default();
     Command::AllocateProducerIds.apply(&mut image, 7);
     assert_eq!(

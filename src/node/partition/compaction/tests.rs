@@ -35,7 +35,7 @@ fn tombstones_are_kept_for_their_retention_time() {
 }
 
 #[test]
-fn a_compaction_timer_restarts_from_zero_when_the_value_it_watches_changes() {
+fn the_age_of_a_tracked_value_resets_to_zero_when_the_value_changes() {
     let mut field = None;
     assert_eq!(age(&mut field, Some(5), 100), 0);
     assert_eq!(age(&mut field, Some(5), 130), 30);
@@ -252,7 +252,7 @@ fn compaction_keeps_a_marker_until_all_records_of_its_transaction_are_removed() 
 /// A replica that runs every pass, one that is restarted between its passes, and one that runs only
 /// the last pass.
 #[test]
-fn replicas_end_with_the_same_records_even_if_one_skips_earlier_compactions() {
+fn replicas_converge_after_compacting_at_different_times() {
     for seed in 0..30 {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let mut replicas = dirs.each_ref().map(|dir| Some(Replica::open(dir.path())));

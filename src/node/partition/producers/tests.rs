@@ -43,7 +43,7 @@ fn only_the_next_sequence_number_is_accepted_as_new() {
 }
 
 #[test]
-fn the_next_expected_sequence_number_follows_the_batches_in_flight() {
+fn the_sequence_number_check_takes_in_flight_batches_into_account() {
     let producers = noted(&[(0, 4)]);
     let flying = [key(5, 9)];
     assert_eq!(
@@ -55,7 +55,7 @@ fn the_next_expected_sequence_number_follows_the_batches_in_flight() {
 }
 
 #[test]
-fn an_unknown_producer_must_start_at_sequence_0_unless_its_state_may_have_expired() {
+fn a_new_producer_must_start_at_sequence_0() {
     let nobody = ProducerTable::default();
     assert_eq!(check(&nobody, &key(0, 3)), Ok(SequenceCheck::Fresh));
     let late = check(&nobody, &key(77, 80));
@@ -67,7 +67,7 @@ fn an_unknown_producer_must_start_at_sequence_0_unless_its_state_may_have_expire
 }
 
 #[test]
-fn a_sequence_gap_is_rejected_if_the_partition_has_seen_a_batch_from_that_producer() {
+fn a_partition_rejects_a_sequence_gap_from_a_known_producer() {
     let producers = noted(&[(50, 54)]);
     let check = |key, flying: &[BatchKey]| producers.check(&key, flying.iter(), 8);
     assert_eq!(check(key(50, 54), &[]), Ok(SequenceCheck::Duplicate(150)));
@@ -152,7 +152,7 @@ fn a_producer_expires_a_day_after_its_last_batch() {
 }
 
 #[test]
-fn a_producer_that_writes_after_a_long_cluster_downtime_does_not_expire() {
+fn a_long_cluster_downtime_does_not_expire_an_active_producer() {
     let mut producers = noted(&[(0, 4)]);
     producers.set_time(DAY);
     producers.note(&key(5, 9), 105);
@@ -164,7 +164,7 @@ fn a_producer_that_writes_after_a_long_cluster_downtime_does_not_expire() {
 }
 
 #[test]
-fn the_producer_table_requests_a_clock_update_only_if_producer_expiry_needs_one() {
+fn the_producer_table_requests_the_current_time_when_an_expiry_check_is_due() {
     assert!(!ProducerTable::default().needs_time(DAY));
     let mut producers = noted(&[(0, 4)]);
     assert!(producers.needs_time(DAY));
@@ -175,7 +175,7 @@ fn the_producer_table_requests_a_clock_update_only_if_producer_expiry_needs_one(
 }
 
 #[test]
-fn producers_loaded_without_a_timestamp_count_as_idle_from_the_next_time_update() {
+fn idle_producers_loaded_from_the_format_without_timestamps_still_expire() {
     let mut out = BytesMut::new();
     // Three times and offsets, and 32 bytes for transactions.
     let added = size_of::<i64>() * 3 + 32;
@@ -209,7 +209,7 @@ fn the_producer_table_round_trips() {
 }
 
 #[test]
-fn only_a_producers_first_batch_after_a_partition_lost_data_may_skip_sequence_numbers() {
+fn a_producer_can_skip_sequence_numbers_after_the_partition_lost_data() {
     let producers = noted(&[(0, 4), (5, 9)]);
     assert!(producers.may_have_lost_batches(&key(20, 20), 110));
     assert!(!producers.may_have_lost_batches(&key(20, 20), 105));

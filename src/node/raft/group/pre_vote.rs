@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_voter_that_lost_entries_grants_pre_votes_only_to_candidates_that_have_them() {
+    async fn a_recovering_voter_denies_a_pre_vote_if_the_candidate_lacks_the_lost_entries() {
         let directory = directory();
         let node = SingleReplica::start(directory.path()).await;
         let group = node.partition.raft();

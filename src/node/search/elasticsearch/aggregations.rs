@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_rendered_as_whole_milliseconds_at_any_depth() {
+    fn aggregation_results_render_dates_as_whole_milliseconds() {
         let asked = json!({
             "first": { "min": { "field": "_timestamp" } },
             "least": { "min": { "field": "amount" } },

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn request_encoding_round_trips() {
+    fn a_search_request_between_nodes_survives_encoding_and_decoding() {
         let sent = ask();
         let got: NodeRequest = decode(&encode(&sent)).unwrap();
         assert_eq!(got.groups, sent.groups);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn response_encoding_round_trips() {
+    fn search_responses_between_nodes_round_trip_through_their_encoding() {
         let hit = Hit {
             offset: 7,
             score: Some(1.5),
@@ -355,7 +355,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn decoding_invalid_bytes_fails(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn decoding_arbitrary_bytes_as_a_search_message_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             // The result does not matter: decoding must not panic.
             drop(decode::<NodeRequest>(&bytes));
             drop(decode::<ShardResponses>(&bytes));

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_distinguished_from_other_text() {
+    fn the_date_parser_accepts_only_valid_iso_8601_dates() {
         let at = |text: &str| parse(text).map(DateTime::into_timestamp_millis);
         assert_eq!(at("1970-01-02"), Some(86_400_000));
         assert_eq!(at("1970-01-01T00:00:01Z"), Some(1000));

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn compaction_plan_encoding_round_trips() {
+    fn the_parameters_of_a_compaction_pass_round_trip_through_encoding() {
         let plan = CompactionPlan {
             upto: 9,
             tombstones_upto: 3,
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_compacted_segment_is_kept_until_the_raft_log_is_purged_up_to_its_end() {
+    fn trimming_keeps_the_last_compacted_segment_while_it_overlaps_the_raft_log() {
         let mut view = LogView::default();
         view.compact(segment(1, 0, 10));
         view.compact(segment(2, 10, 20));

@@ -240,7 +240,7 @@ mod planted {
         use super::*;
 
         #[test]
-        fn a_fault_plan_is_parsed_line_by_line() {
+        fn the_disk_fault_parser_reads_one_fault_per_line() {
             let plan = FaultPlan::parse(
                 "forget wal\nnonsense\ndie-at 7\nfail sync 3 ENOSPC\ndelay write 5",
             );

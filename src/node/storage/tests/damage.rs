@@ -163,7 +163,7 @@ fn a_truncated_or_missing_segment_marks_its_log_as_damaged() {
 }
 
 #[test]
-fn a_damaged_log_counts_as_repaired_once_its_lost_entries_are_appended_again() {
+fn appending_the_lost_entries_again_repairs_a_damaged_log() {
     let old = old(Ended::Killed, 100);
     let entries = &old.models[1].entries;
     flip(&old.files(1, ".log")[0], 5);
@@ -193,7 +193,7 @@ fn a_damaged_log_counts_as_repaired_once_its_lost_entries_are_appended_again() {
 }
 
 #[test]
-fn a_log_flagged_for_possible_data_loss_is_unflagged_once_it_is_known_to_be_complete() {
+fn storage_clears_the_data_loss_flag_when_a_log_proves_complete() {
     let old = old(Ended::Killed, 12);
     let wal = old.path("wal/wal-0000000000000001.log");
     let bytes = fs::read(&wal).unwrap();
@@ -301,7 +301,7 @@ fn a_flipped_bit_anywhere_in_a_wal_record_is_detected() {
 }
 
 #[test]
-fn recovery_treats_a_bad_last_wal_batch_as_corrupt_not_torn_if_it_was_already_indexed() {
+fn recovery_reports_a_bit_flip_in_the_last_wal_batch_as_damage() {
     let old = old(Ended::Killed, 12);
     let (storage, _) = old.reopen();
     append(&records(&storage, 2), vec![data(1, 12, 1)]);
@@ -346,7 +346,7 @@ fn a_missing_wal_marks_all_logs_as_damaged() {
 }
 
 #[test]
-fn a_damaged_checkpoint_is_recovered_from_a_complete_wal() {
+fn recovery_loses_no_entries_when_one_checkpoint_file_is_damaged() {
     let whole = old(Ended::Killed, 12);
     fs::write(whole.path("checkpoint"), b"nonsense").unwrap();
     assert_eq!(whole.judge(), []);
@@ -365,7 +365,7 @@ fn a_damaged_checkpoint_is_recovered_from_a_complete_wal() {
 
 /// If it were kept, recovery without a checkpoint would replay only this file.
 #[test]
-fn the_first_wal_file_is_deleted_instead_of_reused_once_a_checkpoint_passes_it() {
+fn the_initial_wal_file_is_deleted_when_the_checkpoint_moves_to_a_later_file() {
     for entries in (50..500).step_by(50) {
         let old = old(Ended::Closed, entries);
         let checkpoint = fs::read(old.path("checkpoint")).unwrap();
@@ -376,7 +376,7 @@ fn the_first_wal_file_is_deleted_instead_of_reused_once_a_checkpoint_passes_it()
 }
 
 #[test]
-fn a_corrupt_snapshot_loses_data_only_if_the_entries_that_it_covers_were_purged() {
+fn recovery_reports_data_loss_if_a_purged_log_has_a_corrupt_snapshot() {
     let dir = ram_dir();
     let storage = open(dir.path());
     let (kept, purged) = (records(&storage, 0), records(&storage, 1));

@@ -156,7 +156,7 @@ fn consumers_get_whole_batches_from_any_offset() {
 }
 
 #[test]
-fn an_entry_may_hold_many_batches() {
+fn each_batch_of_a_multi_batch_log_entry_can_be_read_separately() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);

@@ -98,7 +98,7 @@ fn acknowledged_writes_survive_a_hundred_power_losses() {
 
 /// Checks that the power loss test can fail.
 #[test]
-fn the_power_loss_simulation_fails_if_the_storage_omits_any_kind_of_fsync() {
+fn the_power_loss_simulation_detects_each_kind_of_skipped_fsync() {
     use SyncKind::{Directories, Segments, States, Wal};
     for forgotten in [Wal, Segments, States, Directories] {
         let noticed =
@@ -111,7 +111,7 @@ fn the_power_loss_simulation_fails_if_the_storage_omits_any_kind_of_fsync() {
 }
 
 #[test]
-fn a_power_cut_file_triggers_one_simulated_power_loss() {
+fn storage_simulates_one_power_loss_when_a_trigger_file_exists() {
     let dir = ram_dir();
     let request = dir.path().join("power-cut");
     fs::write(&request, "17\n").unwrap();
@@ -160,7 +160,7 @@ fn a_vote_survives_a_power_loss_even_if_appends_are_not_synced() {
 /// Without syncs, acknowledged entries can be lost. The remaining log must be one that existed
 /// earlier.
 #[test]
-fn a_power_loss_may_drop_unsynced_writes_but_does_not_damage_the_log() {
+fn storage_without_fsync_reopens_undamaged_after_a_power_loss() {
     for seed in 0..30 {
         let dir = ram_dir();
         fs::write(dir.path().join("ledger"), b"").unwrap();

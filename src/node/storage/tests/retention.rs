@@ -96,7 +96,7 @@ fn a_log_that_was_reset_to_a_snapshot_appends_from_the_snapshots_position() {
 }
 
 #[test]
-fn a_removed_group_is_deleted_and_can_be_created_again() {
+fn a_raft_group_starts_with_an_empty_log_when_recreated() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let (first, second) = (records(&storage, 0), records(&storage, 1));
@@ -133,7 +133,7 @@ fn recovery_ignores_a_snapshot_beyond_the_log_end() {
 }
 
 #[test]
-fn saving_a_commit_position_does_not_recreate_a_removed_log() {
+fn closing_the_storage_does_not_recreate_a_removed_log() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -148,7 +148,7 @@ fn saving_a_commit_position_does_not_recreate_a_removed_log() {
 }
 
 #[test]
-fn a_snapshot_is_verified_when_it_is_read() {
+fn reading_a_corrupt_snapshot_falls_back_to_the_backup_copy() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -179,7 +179,7 @@ fn a_snapshot_is_verified_when_it_is_read() {
 }
 
 #[test]
-fn recovery_empties_a_log_if_the_snapshot_that_covers_its_purged_entries_is_missing() {
+fn recovery_empties_a_purged_log_if_the_snapshot_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);

@@ -206,7 +206,7 @@ async fn pending_markers_are_resent_after_a_brief_loss_of_leadership() {
 }
 
 #[tokio::test]
-async fn a_fenced_producer_gets_invalid_producer_epoch_before_v2_and_producer_fenced_from_v2() {
+async fn the_error_code_for_a_fenced_producer_depends_on_the_api_version() {
     let shard = leading();
     let old = session(&shard).await;
     session(&shard).await;
@@ -231,7 +231,7 @@ async fn add_partitions_to_txn_adds_no_partition_if_one_is_unknown() {
 }
 
 #[test]
-fn the_overall_error_of_add_partitions_to_txn_ignores_operation_not_attempted() {
+fn operation_not_attempted_does_not_hide_the_real_add_partitions_error() {
     let codes = [0, 55, 3]
         .map(|code| AddPartitionsToTxnPartitionResult::default().with_partition_error_code(code));
     let topic = AddPartitionsToTxnTopicResult::default().with_results_by_partition(codes.to_vec());
@@ -270,7 +270,7 @@ async fn invalid_transaction_requests_get_kafkas_error_codes() {
 }
 
 #[tokio::test]
-async fn transactions_are_described_and_listed() {
+async fn describe_and_list_transactions_both_report_an_ongoing_transaction() {
     let shard = leading();
     let producer = session(&shard).await;
     add(&shard, 3, partitions(producer, &[1])).await;

@@ -5,7 +5,7 @@ use ResponseError as E;
 use super::*;
 
 #[test]
-fn a_committed_transaction_moves_from_empty_to_complete_commit() {
+fn a_successful_transaction_goes_through_the_expected_states_in_order() {
     let mut bench = Bench::new();
     let producer = bench.session();
     assert_eq!(producer.epoch, 0);
@@ -29,7 +29,7 @@ fn a_committed_transaction_moves_from_empty_to_complete_commit() {
 }
 
 #[test]
-fn end_txn_before_kip_890_does_not_bump_the_producer_epoch() {
+fn an_old_version_of_end_txn_does_not_bump_the_producer_epoch() {
     let mut bench = Bench::new();
     let producer = bench.session();
     let too_early = bench.end_classic(producer, Commit);
@@ -47,7 +47,7 @@ fn end_txn_before_kip_890_does_not_bump_the_producer_epoch() {
 /// The table in Apache Kafka's coordinator: what an EndTxn gets that repeats the last one, or has
 /// the current epoch, when no transaction is open.
 #[test]
-fn retried_end_txn_requests_are_distinguished_from_new_ones() {
+fn the_transaction_coordinator_recognizes_a_retried_end_txn_request() {
     use ResponseError::{InvalidTxnState, ProducerFenced};
     // The state before, the result in the request, and the errors for a repetition and a new request.
     let rows = [
@@ -113,7 +113,7 @@ fn init_producer_id_aborts_the_open_transaction_and_fences_the_old_producer() {
 }
 
 #[test]
-fn a_producer_that_reinitializes_aborts_its_open_transaction_and_gets_a_higher_epoch() {
+fn reinitializing_a_producer_aborts_its_open_transaction() {
     let mut bench = Bench::new();
     let before = bench.session();
     bench.add(before, 0).unwrap();
@@ -196,7 +196,7 @@ fn the_coordinator_can_fence_a_producer_that_has_reached_the_maximum_epoch() {
 }
 
 #[test]
-fn verification_accepts_only_partitions_of_the_ongoing_transaction() {
+fn a_producer_can_write_only_to_partitions_added_to_the_open_transaction() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 0).unwrap();
@@ -291,7 +291,7 @@ fn a_transaction_state_change_takes_effect_only_after_it_is_stored() {
 
 /// A write that has failed may be stored later, so it is the only possible outcome from then on.
 #[test]
-fn a_coordinator_retries_a_failed_commit_write_and_does_not_abort() {
+fn the_coordinator_retries_a_failed_write_of_a_transaction_commit() {
     for failure in [Failure::Lost, Failure::Late] {
         let mut bench = Bench::new();
         let producer = bench.session();
@@ -314,7 +314,7 @@ fn a_coordinator_retries_a_failed_commit_write_and_does_not_abort() {
 }
 
 #[test]
-fn retrying_the_expiration_of_a_transactional_id_spares_a_producer_that_reuses_the_id() {
+fn a_transactional_id_can_be_reused_after_a_retried_expiration() {
     let mut bench = Bench::new();
     bench.session();
     bench.advance(limits::ID_EXPIRATION);
@@ -330,7 +330,7 @@ fn retrying_the_expiration_of_a_transactional_id_spares_a_producer_that_reuses_t
 
 /// A marker task may still run when its coordinator has been replaced on the same node.
 #[test]
-fn a_late_result_of_earlier_commit_marker_writes_does_not_complete_the_next_transaction() {
+fn a_late_ack_of_a_transaction_marker_does_not_complete_the_next_transaction() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 0).unwrap();
@@ -346,7 +346,7 @@ fn a_late_result_of_earlier_commit_marker_writes_does_not_complete_the_next_tran
 }
 
 #[test]
-fn an_old_producer_stays_fenced_after_the_new_one_aborts_without_bumping_its_epoch() {
+fn an_old_producer_stays_fenced_after_the_new_producer_aborts_a_transaction() {
     let mut bench = Bench::new();
     let zombie = bench.session();
     bench.add(zombie, 0).unwrap();
@@ -362,7 +362,7 @@ fn an_old_producer_stays_fenced_after_the_new_one_aborts_without_bumping_its_epo
 }
 
 #[test]
-fn a_producer_cannot_start_a_transaction_until_the_markers_of_its_last_one_are_written() {
+fn a_new_transaction_is_rejected_while_the_previous_one_has_pending_markers() {
     let busy = ResponseError::ConcurrentTransactions;
     for start in [Bench::session, exhaust] {
         let mut bench = Bench::new();
@@ -382,7 +382,7 @@ fn a_producer_cannot_start_a_transaction_until_the_markers_of_its_last_one_are_w
 }
 
 #[test]
-fn a_new_coordinator_writes_the_missing_markers() {
+fn a_new_coordinator_writes_the_missing_transaction_markers() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 3).unwrap();
@@ -399,7 +399,7 @@ fn a_new_coordinator_writes_the_missing_markers() {
 }
 
 #[test]
-fn a_coordinator_that_lost_log_records_still_completes_a_prepared_commit() {
+fn the_coordinator_commits_a_prepared_transaction_after_losing_log_records() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 3).unwrap();

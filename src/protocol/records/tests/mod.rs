@@ -195,7 +195,7 @@ fn an_empty_batch_of_a_compacted_log_has_no_records() {
 }
 
 #[test]
-fn control_and_transactional_bits_are_written() {
+fn the_batch_builder_sets_the_control_and_transactional_flags() {
     let records = [Record {
         headers: vec![],
         ..golden_records()[0].clone()

@@ -365,7 +365,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn setting_the_id_fields_of_a_json_sample_keeps_their_types_and_all_other_fields() {
+    fn the_feed_writes_the_record_number_into_json_id_fields() {
         assert_eq!(
             numbered(r#"{"a":"x","c":1}"#, &["a", "b.id", "c.id"], 7),
             r#"{"a":"7","b":{"id":7},"c":1}"#

@@ -203,7 +203,7 @@ impl Run {
 }
 
 #[test]
-fn the_checker_reports_a_record_whose_produce_failed_unless_it_was_stored_or_resent() {
+fn the_checker_reports_an_undelivered_record_as_unacked() {
     let report = run().failed("ab").failed("ab").acked("a").finds(&[Unacked]);
     assert_eq!(
         (report.clients[0].produced, report.clients[0].acked),
@@ -218,7 +218,7 @@ fn the_checker_reports_a_record_whose_produce_failed_unless_it_was_stored_or_res
 }
 
 #[test]
-fn the_checker_ignores_a_failed_send_if_the_producer_was_killed_before_it_could_retry() {
+fn the_checker_reports_no_loss_for_a_send_that_failed_just_before_a_producer_kill() {
     let goes_on = run()
         .failed("a")
         .acked("b")
@@ -232,7 +232,7 @@ fn the_checker_ignores_a_failed_send_if_the_producer_was_killed_before_it_could_
 }
 
 #[test]
-fn the_checker_cannot_tell_if_a_failed_send_was_stored_once_its_topic_is_deleted() {
+fn the_checker_is_inconclusive_about_a_failed_send_if_the_topic_was_deleted() {
     let deleted = |run: &mut Run| run.topics.logs.clear();
     run().failed("a").with(deleted).finds(&[Undecided]);
     run().failed("a").acked("a").with(deleted).finds(&[]);
@@ -254,7 +254,7 @@ fn the_checker_reports_a_batch_that_a_producer_retry_stored_twice() {
 }
 
 #[test]
-fn the_checker_flags_acks_1_as_unsafe_whether_or_not_a_record_was_lost() {
+fn the_application_checker_reports_a_producer_that_uses_acks_1() {
     run()
         .acked("a")
         .last(|batch| batch.acks = 1)
@@ -266,7 +266,7 @@ fn the_checker_flags_acks_1_as_unsafe_whether_or_not_a_record_was_lost() {
 }
 
 #[test]
-fn the_strict_option_makes_warnings_fail_a_run_and_the_allow_option_tolerates_errors() {
+fn the_strict_and_allow_options_change_which_findings_fail_a_run() {
     let plain = || run().acked("a").last(|batch| batch.idempotent = false);
     assert_eq!(
         plain().finds(&[NoIdempotence]).conclusion(),
@@ -286,7 +286,7 @@ fn the_strict_option_makes_warnings_fail_a_run_and_the_allow_option_tolerates_er
 }
 
 #[test]
-fn an_application_check_is_inconclusive_without_traffic_or_without_the_requested_fault() {
+fn the_application_verdict_is_inconclusive_if_evidence_is_missing() {
     assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
     run().acked("a").expect("in -> out").finds(&[Undecided]);
     let unharmed = run()
@@ -355,7 +355,7 @@ fn the_topic_reader_prefers_the_metadata_with_the_higher_leader_epoch() {
 }
 
 #[test]
-fn the_application_check_does_not_fail_for_unprocessed_inputs_or_deleted_outputs() {
+fn the_checker_reports_no_loss_if_the_evidence_is_incomplete() {
     let behind = || run().expect("in -> out").stored("in", "ab").acked("a");
     behind().finds(&[Pending]);
     behind()

@@ -7,7 +7,7 @@ fn fetched_two(rule: &str) -> Run {
 }
 
 #[test]
-fn the_check_reports_an_input_record_whose_offset_is_committed_but_that_has_no_output() {
+fn the_check_reports_missing_output_if_a_service_loses_an_input_record() {
     fetched_two("in => out").acked("ab").committed(2).finds(&[]);
     fetched_two("in -> out").acked("aba").finds(&[]);
     fetched_two("in => out")
@@ -28,7 +28,7 @@ fn the_check_reports_an_input_record_whose_offset_is_committed_but_that_has_no_o
 }
 
 #[test]
-fn the_input_side_of_a_rule_is_parsed_into_a_topic_and_a_json_field_path() {
+fn an_expect_rule_can_select_a_nested_json_field_as_the_record_id() {
     let Rule { input, .. } = "shop.orders.order.id->b".parse().unwrap();
     assert_eq!(
         input.topic(|name| ["shop", "shop.orders"].contains(&name)),
@@ -50,7 +50,7 @@ fn the_input_side_of_a_rule_is_parsed_into_a_topic_and_a_json_field_path() {
 }
 
 #[test]
-fn a_live_consumer_is_reported_as_stuck_only_after_30_fault_free_seconds_of_no_commit() {
+fn a_consumer_is_reported_as_stuck_after_30_seconds_without_an_offset_commit() {
     let behind = || fetched_two("in -> out").acked("a").committed(1);
     behind().alive_for(29).finds(&[StuckGroup]);
     behind().alive_for(28).finds(&[Pending]);
@@ -81,7 +81,7 @@ fn the_checker_does_not_report_a_slow_but_progressing_application_as_stuck() {
 }
 
 #[test]
-fn without_an_expected_output_the_checker_detects_a_stuck_consumer_by_its_commits() {
+fn the_checker_reports_a_stuck_consumer_group_if_the_committed_offset_stays_behind() {
     let sink = || run().stored("in", "ab").fetched(0, 2);
     sink().committed(1).alive_for(30).finds(&[StuckGroup]);
     sink().committed(2).alive_for(30).finds(&[]);
@@ -89,7 +89,7 @@ fn without_an_expected_output_the_checker_detects_a_stuck_consumer_by_its_commit
 }
 
 #[test]
-fn the_check_reports_an_output_as_missing_if_its_transaction_is_aborted_but_not_if_open() {
+fn the_checker_reports_the_output_of_an_aborted_transaction_as_missing() {
     let with = |state| {
         fetched_two("in => out")
             .acked("a")
@@ -102,7 +102,7 @@ fn the_check_reports_an_output_as_missing_if_its_transaction_is_aborted_but_not_
 }
 
 #[test]
-fn an_output_record_without_a_committed_input_violates_only_an_exactly_once_rule() {
+fn the_exactly_once_check_reports_an_output_record_with_no_matching_input() {
     fetched_two("in => out")
         .acked("abc")
         .finds(&[UnexpectedOutput]);
@@ -121,7 +121,7 @@ fn an_output_record_without_a_committed_input_violates_only_an_exactly_once_rule
 }
 
 #[test]
-fn duplicate_input_ids_can_be_checked_for_exactly_once_but_not_for_at_least_once() {
+fn duplicate_input_ids_make_the_at_least_once_check_inconclusive() {
     let with = |rule, outputs| {
         run()
             .expect(rule)
@@ -136,7 +136,7 @@ fn duplicate_input_ids_can_be_checked_for_exactly_once_but_not_for_at_least_once
 }
 
 #[test]
-fn the_output_check_can_also_find_records_in_a_dead_letter_topic_or_a_commands_stdout() {
+fn the_output_check_accepts_a_record_in_any_of_the_listed_destinations() {
     let listing = || Listing {
         ids: vec!["b".into()],
         ..Listing::default()
@@ -156,7 +156,7 @@ fn the_output_check_can_also_find_records_in_a_dead_letter_topic_or_a_commands_s
 }
 
 #[test]
-fn the_per_key_order_check_ignores_repeated_outputs_of_an_input_record() {
+fn the_per_key_order_check_passes_if_an_earlier_output_is_repeated() {
     let two_keys = || fetched_two("in -> out in order");
     let one_key =
         || two_keys().with(|run| run.log("in").batches[0].records[1].key = Some("a".into()));
@@ -166,7 +166,7 @@ fn the_per_key_order_check_ignores_repeated_outputs_of_an_input_record() {
 }
 
 #[test]
-fn killing_the_application_counts_as_a_fault_only_if_a_kafka_connection_closes() {
+fn the_checker_reports_an_application_kill_as_ineffective_if_no_connection_closes() {
     let killed = || {
         run()
             .acked("a")
@@ -194,7 +194,7 @@ fn decoding_recorded_traffic_fails_if_a_batch_refers_to_an_unknown_client() {
 }
 
 #[test]
-fn an_input_that_a_consumer_without_commits_has_passed_is_lost() {
+fn the_checker_reports_a_loss_if_a_non_committing_consumer_skips_an_input_record() {
     fetched_two("in -> out")
         .acked("b")
         .alive_for(30)
@@ -208,7 +208,7 @@ fn an_input_that_a_consumer_without_commits_has_passed_is_lost() {
 
 /// The files are from `crash-test --report` on the services of `examples/mistakes`.
 #[test]
-fn recordings_of_librdkafka_services_keep_their_findings() {
+fn the_checker_finds_the_known_bugs_in_recorded_librdkafka_traffic() {
     let worst = |bytes: &[u8]| {
         let report = Recording::decode(bytes).unwrap().report();
         let worst = report
@@ -232,14 +232,14 @@ fn recordings_of_librdkafka_services_keep_their_findings() {
 }
 
 #[test]
-fn the_second_stage_of_a_pipeline_may_get_a_record_twice() {
+fn the_checker_accepts_duplicates_in_the_intermediate_topic_of_a_pipeline() {
     let second = || fetched_two("out -> dead").acked("aba").stored("dead", "ab");
     second().finds(&[Undecided]);
     second().expect("in -> out").finds(&[]);
 }
 
 #[test]
-fn the_advice_for_a_loss_depends_on_whether_the_commit_came_before_the_kill() {
+fn the_advice_for_a_lost_record_depends_on_when_the_offset_was_committed() {
     let advice = |run: Run| run.finds(&[MissingOutput]).findings[0].details[1].clone();
     let behind = || fetched_two("in -> out").acked("a");
     assert!(advice(behind().committed(2).fault(APP_KILL)).starts_with("commit only after"));
@@ -247,7 +247,7 @@ fn the_advice_for_a_loss_depends_on_whether_the_commit_came_before_the_kill() {
 }
 
 #[test]
-fn an_early_commit_is_safe_if_the_output_follows_after_a_kill() {
+fn the_checker_reports_no_early_offset_commit_if_a_restarted_app_writes_the_output() {
     let committed = || fetched_two("in -> out").committed(2);
     committed().acked("ab").finds(&[EarlyCommit]);
     committed().fault(APP_KILL).after(1).acked("ab").finds(&[]);

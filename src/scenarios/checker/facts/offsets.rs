@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_record_seen_at_an_offset_is_kept() {
+    fn the_offset_table_does_not_overwrite_a_record_with_a_conflicting_one() {
         let mut offsets = ContentsByOffset::new(5, 10);
         let far = 1 << 40;
         for offset in [5, 7, far] {

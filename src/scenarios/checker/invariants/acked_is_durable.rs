@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unacked_record_may_be_present_or_absent() {
+    fn the_durability_check_passes_if_an_unacked_record_is_missing() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history
             .send(plain(2, 30, lost()))
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_durability_check_ignores_records_consumed_after_the_final_log_end_was_read() {
+    fn the_durability_check_passes_if_the_log_grows_after_the_final_read() {
         let history = |at| {
             let history = HistoryBuilder::new().acked(1, 0).send(plain(2, 20, lost()));
             let end = LogEnd {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_durability_check_allows_an_acked_record_to_be_missing_only_past_retention() {
+    fn the_durability_check_passes_if_retention_deletes_an_acked_record() {
         let expired = |keeps| {
             let mut history = HistoryBuilder::keeping(keeps)
                 .acked(1, 0)
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn the_durability_check_fails_if_the_log_start_offset_advances_while_retention_is_off() {
+    fn the_durability_check_fails_if_the_log_start_offset_advances_unexpectedly() {
         let history = || {
             HistoryBuilder::new()
                 .acked(1, 0)
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_while_a_majority_of_replicas_is_down_is_a_violation() {
+    fn the_durability_check_fails_if_a_record_is_acked_without_a_live_majority() {
         let with_killed = |nodes| {
             let (at, fault, proof) = (Micros(1), FaultNumber(1), String::new());
             let began = FaultBegan {

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_fails_if_a_broker_accepts_a_commit_that_lowers_the_committed_offset() {
+    fn the_checker_fails_if_an_offset_commit_moves_a_consumer_group_backward() {
         let forward = || history().event(commit(2, 60, CommitOutcome::Ok));
         assert_eq!(
             result(forward().event(commit(1, 80, CommitOutcome::Ok))),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_beyond_the_consumed_records_is_a_violation() {
+    fn the_check_fails_if_a_consumer_commits_an_offset_beyond_the_consumed_records() {
         assert_eq!(
             result(history().event(commit(3, 80, CommitOutcome::Ok))),
             InvariantResult::Failed
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn offset_fetch_returning_an_offset_from_a_later_or_rejected_commit_is_a_violation() {
+    fn the_check_fails_if_offset_fetch_returns_an_uncommitted_offset() {
         let returned = |outcome, at| {
             let history = history().event(commit(2, 70, outcome));
             result(history.event(committed(Some(2), at)))
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn the_violation_message_distinguishes_a_rejected_commit_from_one_never_sent() {
+    fn the_violation_message_says_whether_the_offset_commit_was_rejected() {
         let text = |history: HistoryBuilder| {
             history
                 .event(committed(Some(2), 90))

@@ -78,7 +78,7 @@ mod tests {
     };
 
     #[test]
-    fn the_check_passes_only_if_every_scenario_assertion_was_observed_to_hold() {
+    fn the_check_fails_if_any_scenario_assertion_is_violated() {
         let result = |history: HistoryBuilder| history.result(Invariant::Expectations);
         let why = || String::from("it took 6 s");
         let kept = || HistoryBuilder::new().event(promise(ExpectationResult::Satisfied));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_is_inconclusive_if_a_deadline_was_missed_while_the_host_stalled() {
+    fn a_host_stall_makes_the_deadline_check_inconclusive() {
         let with_delay = |length| {
             let (at, of) = (Micros(12_000_000), DelaySource::Timer);
             let missed = Expectation {

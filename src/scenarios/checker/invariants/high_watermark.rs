@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acked_offset_may_be_out_of_range_only_if_retention_could_have_deleted_it() {
+    fn the_checker_fails_if_a_fetch_of_an_unexpired_record_gets_offset_out_of_range() {
         let result = |high_watermark| {
             let refused = Read {
                 answer: ReadAnswer::Error {
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn the_high_watermark_check_fails_if_the_same_client_sees_it_decrease() {
+    fn the_check_fails_if_one_client_sees_the_high_watermark_decrease() {
         let history = HistoryBuilder::new().event(reported(10, 3));
         let other = Read {
             client: ClientId(8),
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_reports_a_broker_whose_high_watermark_excludes_a_record_that_it_acked() {
+    fn the_check_fails_if_a_high_watermark_excludes_an_acked_record() {
         let history = || HistoryBuilder::new().acked(1, 4);
         assert_eq!(
             result(history().event(reported(50, 5))),
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_fetches_may_return_high_watermarks_in_any_order() {
+    fn the_checker_accepts_high_watermarks_of_concurrent_fetches_in_any_order() {
         let long = Read {
             answered: Micros(50),
             ..read(0, 5, 3, &[])
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_out_of_range_error_within_the_acked_part_of_the_log_is_a_violation() {
+    fn the_check_fails_if_a_broker_reports_a_valid_offset_as_out_of_range() {
         let refused = |offset, at| {
             Event::Read(Read {
                 answer: ReadAnswer::Error {

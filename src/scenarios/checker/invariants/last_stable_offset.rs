@@ -183,14 +183,14 @@ mod tests {
     }
 
     #[test]
-    fn the_last_stable_offset_must_not_advance_past_an_open_transaction() {
+    fn the_check_fails_if_the_last_stable_offset_is_beyond_an_open_transaction() {
         assert_eq!(result(&history(&[(50, 1), (120, 1), (130, 3)])), Passed);
         assert_eq!(result(&history(&[(50, 3)])), Failed);
         assert_eq!(result(&history(&[])), Unknown);
     }
 
     #[test]
-    fn a_last_stable_offset_that_lags_although_no_transaction_is_open_is_a_violation() {
+    fn the_checker_fails_if_the_last_stable_offset_lags_after_all_transactions_end() {
         for last_stable in [0, 2, 4] {
             assert_eq!(
                 result(&history(&[(120, last_stable)])),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_committed_fetch_must_return_only_records_below_the_last_stable_offset() {
+    fn the_check_fails_if_a_read_committed_fetch_reads_past_the_last_stable_offset() {
         let mut history = history(&[(120, 1)]);
         history.stable_reads[0].records.push(0, ValueId(1));
         assert_eq!(result(&history), Passed);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_falling_last_stable_offset_is_a_violation_unless_the_high_watermark_may_fall_too() {
+    fn the_check_fails_if_the_last_stable_offset_decreases() {
         let mut history = history(&[(120, 3), (130, 1)]);
         assert_eq!(result(&history), Failed);
         let (invariant, why) = (Invariant::HighWatermark, String::new());

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_allows_an_out_of_order_sequence_error_only_after_a_sequence_gap() {
+    fn the_check_fails_if_a_broker_rejects_an_in_order_batch_as_out_of_order() {
         let refused = |value, at| idempotent(value, at, ProduceOutcome::Failed { code: 45 });
         let first =
             || HistoryBuilder::new().send(idempotent(0, 10, ProduceOutcome::Ok { base: 0 }));
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_without_idempotence_is_counted_and_allowed() {
+    fn the_check_passes_if_a_non_idempotent_producer_writes_a_duplicate() {
         let history = HistoryBuilder::new().send(plain(1, 10, lost()));
         let history = history
             .send(plain(1, 20, ProduceOutcome::Ok { base: 1 }))
@@ -242,14 +242,14 @@ mod tests {
     }
 
     #[test]
-    fn a_record_stored_at_a_different_offset_than_its_ack_reported_is_a_violation() {
+    fn the_check_fails_if_a_record_is_not_stored_at_the_acked_offset() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, ProduceOutcome::Ok { base: 0 }));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 1 }));
         assert_eq!(result(history.copies(&[2, 1])), InvariantResult::Failed);
     }
 
     #[test]
-    fn the_check_fails_if_a_non_idempotent_record_is_stored_more_often_than_it_was_sent() {
+    fn the_duplicate_check_fails_if_a_record_is_stored_more_often_than_sent() {
         let acked = || plain(1, 20, ProduceOutcome::Ok { base: 1 });
         let once = HistoryBuilder::new().send(acked());
         assert_eq!(result(once.copies(&[1, 1])), InvariantResult::Failed);

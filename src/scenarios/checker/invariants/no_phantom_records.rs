@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_a_rejected_value_is_a_violation() {
+    fn the_check_fails_if_the_replicas_contain_a_rejected_record() {
         let refused = plain(2, 30, ProduceOutcome::Failed { code: 29 });
         let history = HistoryBuilder::new()
             .acked(1, 0)
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_is_inconclusive_if_a_truncated_history_lacks_the_write_of_a_read_record() {
+    fn the_phantom_record_check_is_inconclusive_for_a_truncated_history() {
         let mut reported = HistoryBuilder::new()
             .acked(1, 0)
             .read(0, 50, &[(0, 1), (1, 2)])
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_reports_a_rejected_record_that_was_read_before_the_producer_resent_it() {
+    fn the_check_fails_if_a_rejected_record_is_read_before_the_producer_retries() {
         let rejected = plain(1, 10, ProduceOutcome::Failed { code: 19 });
         let history = HistoryBuilder::new().send(rejected).read(0, 20, &[(0, 1)]);
         let retry = plain(1, 30, ProduceOutcome::Ok { base: 0 });
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_mentions_the_rejection_when_it_finds_a_rejected_record_in_the_log() {
+    fn the_phantom_record_message_mentions_that_the_broker_rejected_the_record() {
         let rejected = plain(1, 10, ProduceOutcome::Failed { code: 29 });
         let history = HistoryBuilder::new().send(rejected).copies(&[1]);
         let text = history.violation(Invariant::NoPhantomRecords).what;

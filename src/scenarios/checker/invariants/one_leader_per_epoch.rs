@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_passes_if_the_leader_changes_together_with_the_leader_epoch() {
+    fn the_check_passes_if_a_new_leader_has_a_new_leader_epoch() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(
@@ -198,14 +198,14 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_that_ack_in_one_epoch_are_a_violation() {
+    fn the_checker_fails_if_two_nodes_ack_records_in_the_same_leader_epoch() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(result(history.copies(&[1, 2])), InvariantResult::Failed);
     }
 
     #[test]
-    fn the_checker_allows_a_new_leader_to_ack_a_retry_of_a_batch_sent_to_the_old_leader() {
+    fn the_checker_passes_if_a_new_partition_leader_acks_a_retried_batch() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, ProduceOutcome::Ok { base: 0 }));
         let history = history.send(idempotent(2, 20, lost()));
         let history = history.send(by(2, idempotent(2, 30, ProduceOutcome::Ok { base: 1 })));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_that_reports_a_second_leader_for_an_epoch_is_a_violation() {
+    fn the_check_fails_if_metadata_names_a_second_partition_leader_for_an_epoch() {
         let named = |leader, epoch| Event::Metadata(metadata(3, leader, epoch));
         let history = || HistoryBuilder::new().acked(1, 0).copies(&[1]);
         let correct = || history().event(named(1, 1)).event(named(2, 2));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_leader_per_epoch_check_can_pass_even_if_every_batch_was_retried() {
+    fn the_one_leader_per_epoch_check_passes_a_run_with_only_retried_batches() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(1, 20, ProduceOutcome::Ok { base: 0 }));
         let history = history.event(Event::Metadata(metadata(1, 1, 1)));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn two_leader_epochs_for_one_record_are_a_violation_even_after_retention_deleted_it() {
+    fn the_check_fails_if_a_deleted_record_had_two_leader_epochs() {
         let with_epochs = |epochs: [i32; 2]| {
             let mut log = copy(1, &[1, 2]);
             log.records.epochs = vec![LeaderEpochStart(1, 2)];
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_assigns_no_leader_epoch_to_an_acked_offset_beyond_the_final_log_end() {
+    fn the_leader_epoch_check_ignores_acks_beyond_the_final_log_end() {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(result(history.copies(&[1])), InvariantResult::Passed);

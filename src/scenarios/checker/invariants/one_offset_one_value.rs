@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_passes_if_acks_fetches_and_replicas_agree_on_the_value_at_each_offset() {
+    fn the_check_passes_if_each_offset_has_the_same_value_everywhere() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .read(0, 20, &[(0, 1)])

@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_non_idempotent_producer_may_reorder_records_across_connections_but_not_within_one() {
+    fn the_order_check_fails_if_records_sent_on_one_connection_are_reordered() {
         let later = slow(plain(2, 20, ProduceOutcome::Ok { base: 0 }));
         let earlier = slow(plain(1, 10, ProduceOutcome::Ok { base: 1 }));
         let other = ProduceAttempt {
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_fails_if_idempotent_records_are_reordered_even_across_connections() {
+    fn the_order_check_fails_if_idempotent_batches_are_reordered_across_connections() {
         let later = slow(idempotent(2, 20, ProduceOutcome::Ok { base: 0 }));
         let earlier = ProduceAttempt {
             connection: 2,
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_check_uses_the_first_send_time_of_a_retried_batch() {
+    fn the_order_check_passes_if_a_retried_batch_is_stored_in_the_original_order() {
         let history = HistoryBuilder::new().send(idempotent(1, 10, lost()));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 1 }));
         let history = history.send(idempotent(1, 30, ProduceOutcome::Ok { base: 0 }));
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_sent_after_an_ack_must_get_a_higher_offset_than_the_acked_record() {
+    fn the_order_check_fails_if_a_new_record_gets_an_offset_below_an_acked_one() {
         let first = ProduceAttempt {
             client: ClientId(2),
             ..plain(1, 10, ProduceOutcome::Ok { base: 5 })
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_returns_an_offset_twice_at_the_end_of_a_run_is_a_violation() {
+    fn the_check_fails_if_a_replica_returns_an_offset_twice() {
         let mut repeated = copy(1, &[1, 2]);
         repeated.records.push(1, ValueId(2));
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_check_detects_a_reordered_batch_even_if_its_ack_had_no_offset() {
+    fn the_order_check_fails_on_a_reordered_batch_acked_without_an_offset() {
         let duplicate = ProduceOutcome::OkWithoutOffset { code: 46 };
         let history = HistoryBuilder::new().send(idempotent(1, 10, duplicate));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 0 }));
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_check_fails_if_one_of_two_reads_of_a_replica_skips_a_record() {
+    fn the_order_check_fails_if_a_replica_read_skips_a_record() {
         let without = |dropped| {
             let mut read = copy(1, &[1, 2, 3]);
             read.records.values.clear();

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_convergence_check_is_inconclusive_if_replicas_differ_before_faults_are_healed() {
+    fn the_convergence_check_is_inconclusive_if_replicas_differ_during_a_fault() {
         let differ = || HistoryBuilder::unhealed().copy(1, &[1, 2]).copy(2, &[1]);
         assert_eq!(result(differ()), InvariantResult::Unknown);
         let result = |history| {
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_reports_replica_reads_of_the_same_offsets_whose_hashes_differ() {
+    fn the_checker_fails_if_replicas_have_different_hashes_for_the_same_offsets() {
         let with_hashes = |reads: [(u64, u64); 2]| {
             let mut history = HistoryBuilder::new().copy(1, &[1, 2]);
             for (node, hash) in reads {

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_requires_complete_results_only_from_the_search_at_the_end_of_a_run() {
+    fn the_search_check_tolerates_incomplete_results_before_the_final_search() {
         let (some, all) = (search(None, &[(1, 2)]), search(Some(2), &[(0, 1), (1, 2)]));
         assert_eq!(result(vec![some.clone(), all]), InvariantResult::Passed);
         assert_eq!(
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_search_check_is_inconclusive_without_both_search_results_and_replica_logs() {
+    fn the_search_check_is_inconclusive_if_search_results_or_replica_logs_are_missing() {
         assert_eq!(result(Vec::new()), InvariantResult::Unknown);
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.event(Event::Search(search(None, &[(0, 1)])));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_fails_if_a_mid_run_search_finds_a_record_twice_or_before_it_was_sent() {
+    fn the_search_check_fails_on_a_hit_for_a_duplicate_or_unsent_record() {
         let early = SearchRead {
             sent: Micros(1),
             answered: Micros(2),

@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_with_unknown_outcome_must_still_be_atomic() {
+    fn the_atomicity_check_fails_if_a_transaction_is_only_partly_visible() {
         let result = |history: HistoryBuilder| history.result(Invariant::AtomicTransactions);
         assert_eq!(
             result(read(first(unknown()), 200, &[0, 1])),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fencing_check_reports_an_old_producers_write_only_if_it_follows_the_fencing() {
+    fn the_check_fails_if_a_broker_accepts_a_write_from_a_fenced_producer() {
         let result = |history: HistoryBuilder| history.result(Invariant::FencedProducers);
         let both = |at| {
             let history = transact(first(unknown()), (2, 2, 210), unknown());
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn the_atomicity_check_is_inconclusive_on_a_partly_read_log_with_an_unanswered_commit() {
+    fn the_atomicity_check_is_inconclusive_if_an_unacked_transaction_is_partly_read() {
         let mut history = read(first(TransactionOutcome::Committed), 200, &[0, 1]).finish();
         history.stable_reads[0].unread =
             Some(String::from("it serves records up to offset 1 only"));

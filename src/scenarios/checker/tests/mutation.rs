@@ -194,7 +194,7 @@ fn each_defect_injected_into_a_valid_history_fails_the_expected_invariant_check(
 }
 
 #[test]
-fn an_unexpected_node_exit_is_detected() {
+fn the_checker_fails_if_a_node_exits_unexpectedly() {
     let mut history = clean(1, Shape::SMALL);
     for event in &mut history.nodes {
         if let NodeChange::Exited { expected, .. } = &mut event.change {

@@ -84,7 +84,7 @@ fn the_progress_check_fails_on_a_long_period_without_acks_anywhere_in_the_run() 
 }
 
 #[test]
-fn the_progress_check_detects_a_stall_even_if_other_producers_or_partitions_get_acks() {
+fn the_progress_check_fails_if_one_producer_stalls_on_one_partition() {
     for (client, partition) in [(ClientId(2), HERE), (ClientId(1), THERE)] {
         let ack = plain(7, ms(500).0, ProduceOutcome::Ok { base: 7 });
         let other = ProduceAttempt {
@@ -100,7 +100,7 @@ fn the_progress_check_detects_a_stall_even_if_other_producers_or_partitions_get_
 }
 
 #[test]
-fn the_progress_check_does_not_pass_if_a_client_stops_while_awaiting_acks_or_records() {
+fn the_progress_check_is_inconclusive_if_a_client_stops_too_early() {
     let unacked = acks(&[100]).send(plain(1, ms(200).0, lost()));
     assert_eq!(result(ran(unacked, PRODUCER, 300)), Unknown);
     let behind = |until| {
@@ -114,7 +114,7 @@ fn the_progress_check_does_not_pass_if_a_client_stops_while_awaiting_acks_or_rec
 }
 
 #[test]
-fn the_progress_check_counts_a_consumer_as_stalled_only_while_it_has_unread_records() {
+fn the_progress_check_fails_if_a_consumer_reads_an_acked_record_too_late() {
     let second_read_at = |at| {
         let history = acks(&[100, 5_000]).read(0, ms(150).0, &[(0, 0)]);
         let empty = Event::Read(read(1, ms(6_000).0, 2, &[]));
@@ -145,7 +145,7 @@ fn group(commits: [(u64, CommitOutcome); 2]) -> HistoryBuilder {
 }
 
 #[test]
-fn the_progress_check_counts_an_unanswered_commit_only_if_it_came_last_and_was_stored() {
+fn the_progress_check_passes_if_only_the_last_offset_commit_response_is_lost() {
     let unknown = || CommitOutcome::Unknown { why: String::new() };
     let stored = || committed(Some(2), ms(21_000).0);
     let last_lost = || group([(200, CommitOutcome::Ok), (300, unknown())]);
@@ -158,7 +158,7 @@ fn the_progress_check_counts_an_unanswered_commit_only_if_it_came_last_and_was_s
 }
 
 #[test]
-fn the_checker_lets_a_group_stall_for_a_session_timeout_only_after_it_loses_a_member() {
+fn the_checker_allows_a_longer_stall_after_a_consumer_group_loses_a_member() {
     let late = |at| group([(200, CommitOutcome::Ok), (at, CommitOutcome::Ok)]);
     let member = |topic| {
         let (at, session_timeout) = (ms(250), ms(6_000));
@@ -187,7 +187,7 @@ fn the_checker_lets_a_group_stall_for_a_session_timeout_only_after_it_loses_a_me
 }
 
 #[test]
-fn the_progress_check_excuses_missing_acks_only_while_a_majority_of_nodes_is_down() {
+fn the_progress_check_tolerates_missing_acks_while_a_majority_is_down() {
     let killed = |nodes: usize, until| {
         let fault = FaultNumber(0);
         let history = outage().event(Event::FaultBegan(FaultBegan {
@@ -233,7 +233,7 @@ fn a_scenario_can_exempt_selected_clients_from_the_progress_check() {
 }
 
 #[test]
-fn the_progress_check_tolerates_a_longer_outage_if_the_host_stalled_during_it() {
+fn the_progress_check_passes_if_a_host_stall_explains_a_long_outage() {
     let delayed = |of, at, length| {
         let (at, length) = (ms(at), ms(length));
         result(outage().event(Event::MachineDelay(MachineDelay { at, of, length })))
@@ -260,7 +260,7 @@ fn the_progress_check_fails_if_a_consumer_misses_a_record_acked_without_an_offse
 }
 
 #[test]
-fn the_progress_check_fails_a_stalled_consumer_group_even_if_another_consumer_advances() {
+fn the_progress_check_fails_if_a_consumer_group_stalls() {
     let history = || {
         let history = acks(&[100, 110]).event(group_read(0, ms(150).0, &[(0, 0)]));
         ran(
@@ -308,7 +308,7 @@ fn the_progress_check_is_inconclusive_if_a_consumer_stops_before_the_producers_d
 }
 
 #[test]
-fn the_progress_check_is_inconclusive_about_an_outage_if_the_run_was_interrupted() {
+fn the_progress_check_is_inconclusive_for_an_interrupted_run() {
     assert_eq!(
         report_of(outage().ended(EndReason::Interrupted)).result,
         Unknown
@@ -316,7 +316,7 @@ fn the_progress_check_is_inconclusive_about_an_outage_if_the_run_was_interrupted
 }
 
 #[test]
-fn the_progress_check_excuses_a_stalled_consumer_only_while_its_broker_is_down() {
+fn the_progress_check_accepts_a_consumer_stall_while_the_broker_is_down() {
     let starving_with_a_kill_of = |killed: NodeId, (ready, read_at): (u64, u64)| {
         let (node, fault) = (NODES[0], FaultNumber(0));
         let stable = |at, records: &[(i64, u64)]| {
@@ -383,7 +383,7 @@ fn lacks(history: HistoryBuilder, kind: ClientKind) -> bool {
 }
 
 #[test]
-fn the_progress_check_counts_a_producer_as_present_if_its_last_ack_follows_its_stop() {
+fn the_progress_check_accepts_an_ack_that_arrives_after_the_producer_stops() {
     assert!(!lacks(
         ran(acks(&[100, 300]), PRODUCER, 200),
         ClientKind::PlainProducer
@@ -408,7 +408,7 @@ fn a_consumer_that_never_receives_the_first_acked_record_is_a_violation() {
 }
 
 #[test]
-fn the_progress_check_allows_extra_time_only_for_the_first_read_after_a_consumer_dies() {
+fn the_progress_check_tolerates_one_slow_read_after_a_consumer_dies() {
     let with_reads_at = |first, second| {
         let member = MemberLost {
             at: ms(0),

@@ -78,7 +78,7 @@ fn the_verdict_is_inconclusive_if_a_run_wrote_too_few_records_to_roll_segments()
 }
 
 #[test]
-fn the_checker_requires_no_acked_records_while_the_cluster_has_no_quorum() {
+fn the_checker_does_not_require_acks_during_quorum_loss() {
     let mut history = clean(1, Shape::SMALL);
     let (from, to) = (history.phases[1].at, history.phases[2].at);
     for attempt in &mut history.attempts {
@@ -104,7 +104,7 @@ fn the_verdict_is_inconclusive_if_the_history_lacks_the_phase_after_the_fault() 
 }
 
 #[test]
-fn a_run_is_inconclusive_if_a_required_fault_is_missing_or_had_no_observed_effect() {
+fn a_run_is_inconclusive_without_proof_of_a_required_fault() {
     let mut history = clean(1, Shape::SMALL);
     history.faults[0].proven = None;
     unknown(&history, "no proof of the fault at 0.0");
@@ -139,7 +139,7 @@ fn an_interrupted_scenario_is_inconclusive() {
 }
 
 #[test]
-fn an_invariant_check_without_events_to_check_is_inconclusive_unless_it_is_skipped() {
+fn an_invariant_check_is_inconclusive_without_relevant_events() {
     let mut history = clean(1, Shape::SMALL);
     history.commits.clear();
     history.committed.clear();

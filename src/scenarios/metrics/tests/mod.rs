@@ -242,7 +242,7 @@ fn cluster_formation_time_runs_from_the_first_node_spawn_until_the_cluster_is_re
 }
 
 #[test]
-fn the_election_time_ends_when_a_surviving_node_reports_a_new_leader_in_a_later_epoch() {
+fn the_election_time_ends_when_a_live_node_reports_the_new_partition_leader() {
     let history = failover()
         .reported(110, 2, 1, 4, &[1, 2, 3])
         .reported(120, 1, 2, 5, &[2])
@@ -279,7 +279,7 @@ fn the_measured_failover_time_ends_with_the_new_leaders_first_ack() {
 }
 
 #[test]
-fn the_measured_failover_time_does_not_end_at_a_late_ack_from_the_old_leader() {
+fn the_failover_metric_ignores_an_ack_from_the_old_partition_leader() {
     let history = failover().ack(105, 1);
     assert_eq!(history.measure().measured(Metric::Failover), None);
     let history = history.ack(150, 3);
@@ -290,7 +290,7 @@ fn the_measured_failover_time_does_not_end_at_a_late_ack_from_the_old_leader() {
 }
 
 #[test]
-fn the_longest_outage_metric_includes_time_after_the_last_ack_only_if_requests_failed() {
+fn failed_requests_after_the_last_ack_count_toward_the_longest_outage() {
     let gap = |history: &TestHistory| span(history.measure().measured(Metric::LongestGap));
     let history = failover().acks(&[120], 2).producing(1, 130);
     assert_eq!(gap(&history), Some((40, 90)));
@@ -315,7 +315,7 @@ fn killing_a_follower_is_not_a_failover() {
 }
 
 #[test]
-fn the_failover_metric_identifies_the_leader_by_the_latest_ack_not_by_older_metadata() {
+fn the_failover_metric_identifies_the_partition_leader_by_the_latest_ack() {
     let history = TestHistory::new()
         .reported(1, 2, 1, 4, &[1, 2, 3])
         .acks(&[10], 1)
@@ -329,7 +329,7 @@ fn the_failover_metric_identifies_the_leader_by_the_latest_ack_not_by_older_meta
 }
 
 #[test]
-fn failover_time_is_measured_only_for_link_cuts_that_separate_leader_and_majority() {
+fn failover_time_is_measured_when_the_leader_is_cut_off_from_the_majority() {
     let isolated = [(1, 2), (1, 3)];
     let cut = |edges: &[(u64, u64)]| {
         TestHistory::new()
@@ -359,7 +359,7 @@ fn quorum_loss_is_not_measured_as_a_failover() {
 }
 
 #[test]
-fn the_first_failover_time_is_still_reported_after_a_second_node_is_killed() {
+fn the_failover_metric_ignores_a_kill_while_another_node_is_down() {
     let second: Vec<u64> = (3..24).map(|step| step * 50).collect();
     let history = failover()
         .acks(&second, 2)
@@ -383,7 +383,7 @@ fn the_first_failover_time_is_still_reported_after_a_second_node_is_killed() {
 }
 
 #[test]
-fn a_graceful_stop_yields_leader_transfer_and_shutdown_times_but_no_failover_time() {
+fn the_metrics_of_a_graceful_stop_include_handover_and_shutdown_times() {
     let history = TestHistory::new()
         .acks(&[10, 90], 1)
         .fault(100, FaultKind::Stop, &[1], &[])

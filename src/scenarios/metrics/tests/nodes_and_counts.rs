@@ -26,7 +26,7 @@ fn a_node_has_rejoined_when_it_has_caught_up_and_is_in_the_isr() {
 }
 
 #[test]
-fn the_rejoin_time_is_measured_until_the_restarted_node_itself_has_rejoined() {
+fn the_rejoin_time_ends_when_the_restarted_node_rejoins() {
     let other = restarted().milestone(120, REJOINED, Some(2));
     assert_eq!(other.measure().measured(Metric::Rejoin), None);
     let own = other.milestone(130, REJOINED, Some(3));
@@ -37,7 +37,7 @@ fn the_rejoin_time_is_measured_until_the_restarted_node_itself_has_rejoined() {
 }
 
 #[test]
-fn node_rejoin_time_is_measured_even_if_the_cluster_started_before_the_scenario() {
+fn node_rejoin_time_is_measured_on_an_already_running_cluster() {
     let history = TestHistory::new()
         .node(1, 3, NodeChange::Ready)
         .exited(50, 3);
@@ -49,7 +49,7 @@ fn node_rejoin_time_is_measured_even_if_the_cluster_started_before_the_scenario(
 }
 
 #[test]
-fn metrics_count_records_on_all_replicas_as_replicated_and_on_any_replica_as_recovered() {
+fn the_replicated_and_recovered_metrics_count_acked_records_found_on_replicas() {
     let acked = TestHistory::new().acks(&[10, 20, 30, 40], 1);
     let counts = |history: &TestHistory| {
         [Metric::Replicated, Metric::Recovered].map(|metric| history.measure().value(metric))
@@ -63,7 +63,7 @@ fn metrics_count_records_on_all_replicas_as_replicated_and_on_any_replica_as_rec
 }
 
 #[test]
-fn the_consumed_metric_counts_only_records_that_every_kind_of_consumer_received() {
+fn the_consumed_metric_excludes_records_that_the_consumer_group_missed() {
     let acked = TestHistory::new()
         .acks(&[10, 20, 30], 1)
         .replica(1, &[0, 1, 2]);

@@ -5,7 +5,7 @@ use super::*;
 use crate::scenarios::checker::{Conclusion, Verdict};
 
 #[test]
-fn a_clean_sample_run_passes_and_a_sample_run_with_lost_records_fails() {
+fn a_run_with_lost_records_is_reported_as_failed() {
     assert_eq!(SampleRun::good().run().conclusion, Conclusion::Pass);
     let lossy = SampleRun::lossy().run();
     assert_eq!(lossy.conclusion, Conclusion::Fail);

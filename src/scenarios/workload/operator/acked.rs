@@ -136,14 +136,14 @@ mod tests {
     }
 
     #[test]
-    fn the_check_fails_if_compaction_loses_a_latest_value_or_restores_a_deleted_key() {
+    fn the_compaction_check_fails_if_the_latest_record_of_a_key_is_missing() {
         let check = |offsets| acked().check(&log(0, offsets), Removal::Compaction).ok();
         assert_eq!((check(&[2, 3]), check(&[3])), (Some(2), Some(3)));
         assert_eq!((check(&[1, 2]), check(&[0, 3])), (None, None));
     }
 
     #[test]
-    fn the_retention_check_allows_only_expired_records_at_the_log_start_to_be_missing() {
+    fn the_retention_check_fails_if_a_record_is_deleted_too_early() {
         let check = |log, read_at| {
             acked()
                 .check(&ReplicaLog { read_at, ..log }, Removal::Retention)

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_check_rejects_a_fetched_group_offset_that_is_stale_or_from_a_deleted_topic() {
+    fn the_offset_commit_check_rejects_a_stale_consumer_group_offset() {
         let mut commits = GroupCommits {
             sent: 3,
             acked: Some(3),

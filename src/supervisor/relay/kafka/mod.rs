@@ -40,7 +40,7 @@ pub struct ClientRelays {
     runtime: RelayRuntime,
 }
 
-/// Builds the error for a request that needs relays (proxies) between clients and nodes when the cluster has none.
+/// Builds the error for a request that needs relays between clients and nodes when the cluster has none.
 pub fn no_client_links(cluster: &str) -> ControlError {
     let message = format!("cluster {cluster} has no relays between clients and nodes");
     ControlError::new(ControlErrorCode::Precondition, message)

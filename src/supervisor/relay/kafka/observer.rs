@@ -153,7 +153,7 @@ impl ConnectionObserver {
         self.recorder.lock().client(self.client).map(access)
     }
 
-    /// Records a client request that passes through the proxy. When the response arrives, call
+    /// Records a client request that passes through the relay. When the response arrives, call
     /// [`ObservedRequest::answered`] on the returned value.
     pub fn request(&self, body: RequestKind) -> ObservedRequest<'_> {
         let sent = self.recorder.lock().now();

@@ -177,7 +177,7 @@ pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
 /// Injects the error `code` into the parts of a Fetch, Metadata or FindCoordinator response that match `filter`.
 /// Returns whether any part matched.
 ///
-/// The proxy changes the response because blocking a Fetch request would invalidate its fetch session (KIP-227). These
+/// The relay changes the response because blocking a Fetch request would invalidate its fetch session (KIP-227). These
 /// requests are read-only, so they can safely reach the broker.
 pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: i16) -> bool {
     let mut failed = false;
@@ -218,8 +218,8 @@ pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: 
     failed
 }
 
-/// Rewrites a Kafka response so that the client keeps using the proxies (relays) of `listener`. Replaces broker
-/// addresses with proxy addresses, and caps the advertised API versions at those that a proxy can decode. Returns
+/// Rewrites a Kafka response so that the client keeps using the relays of `listener`. Replaces broker
+/// addresses with relay addresses, and caps the advertised API versions at those that a relay can decode. Returns
 /// whether the response was rewritten.
 pub fn advertise(response: &mut ResponseKind, listener: &ClientListener) -> bool {
     let mut changed = false;
@@ -275,8 +275,8 @@ pub fn unsupported_api_versions() -> ResponseKind {
         .into()
 }
 
-/// Returns the highest version of the Kafka API `key` that clients may use through the proxy. Returns `i16::MAX` for an
-/// API that the proxy does not decode.
+/// Returns the highest version of the Kafka API `key` that clients may use through the relay. Returns `i16::MAX` for an
+/// API that the relay does not decode.
 pub fn last_version(key: i16) -> i16 {
     match decoded_api(key).zip(supported_api(key)) {
         Some((ApiKey::Fetch, _)) => LAST_FETCH_WITH_NAMES,

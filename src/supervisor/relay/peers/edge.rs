@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_relay_resets_connections_only_on_a_reset_fault_or_when_it_stops_dropping_traffic() {
+    fn the_relay_resets_connections_when_a_drop_fault_ends_or_a_reset_fault_begins() {
         use LinkEffect::{Delay, Drop, Pass, Reset};
         let slow = Delay(std::time::Duration::from_millis(1));
         let whole = EdgeState::NO_FAULTS;

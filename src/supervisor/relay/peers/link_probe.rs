@@ -92,7 +92,7 @@ pub fn greeting(engine: &Engine) -> &'static [u8] {
 }
 
 /// Returns what is needed to test the link from node `from` to node `to`: the address to connect to, and bytes that
-/// trigger a response. The address is the one that `from` itself uses, normally that of a fault-injecting proxy.
+/// trigger a response. The address is the one that `from` itself uses, normally that of a fault-injecting relay.
 ///
 /// Fails if the configuration of `from` cannot be read, or does not list `to` as a peer.
 pub async fn target(
@@ -150,7 +150,7 @@ mod tests {
     const SOON: Duration = Duration::from_millis(50);
 
     #[tokio::test]
-    async fn verifying_that_a_link_is_blocked_fails_if_a_test_connection_gets_a_response() {
+    async fn the_probe_returns_an_error_if_a_blocked_link_delivers_a_response() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let probe = RelayProbe {
             edge: (NodeId(1), NodeId(2)),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_probe_distinguishes_timeout_refusal_and_response() {
+    async fn a_link_probe_succeeds_only_if_the_peer_responds() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let silent = answers(addr, PREFACE, SOON).await.unwrap_err();

@@ -57,7 +57,7 @@ struct RelayRuntimes {
 }
 
 impl Relays {
-    /// Starts the relays (TCP proxies that inject network faults) from each node to every other node. Fails if a thread
+    /// Starts the relays from each node to every other node. Fails if a thread
     /// cannot start, or a port cannot be bound.
     pub fn start(plan: &PortPlan, engine: &Engine) -> io::Result<Self> {
         let runtimes = RelayRuntimes {
@@ -100,7 +100,7 @@ impl Relays {
         self.runtimes.data.wait_until_applied();
     }
 
-    /// Returns one probe for each relay (a TCP proxy between two nodes). The caller runs the probes to confirm that a
+    /// Returns one probe for each relay. The caller runs the probes to confirm that a
     /// network fault has taken effect. `engine` is the broker implementation, which determines what a probe sends.
     pub fn probes(&self, engine: &Engine) -> Vec<RelayProbe> {
         let probes = self.edges.iter().map(|(edge, relay)| RelayProbe {
@@ -113,7 +113,7 @@ impl Relays {
     }
 }
 
-/// Returns the IP address of the proxy through which node `from` reaches node `to`, such as `127.0.1.2` for nodes 1 and
+/// Returns the IP address of the relay through which node `from` reaches node `to`, such as `127.0.1.2` for nodes 1 and
 /// 2.
 ///
 /// External brokers such as Apache Kafka advertise the same port to all peers, so each link needs its own IP address.

@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_shows_an_outage_from_when_all_nodes_stop_responding_until_acks_resume() {
+    fn the_chart_shows_an_outage_while_no_node_responds() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         let silence = StatusSample {
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_spreads_the_acks_of_a_delayed_sample_over_the_time_since_the_last_one() {
+    fn the_chart_spreads_acks_over_several_columns_after_a_delayed_status_poll() {
         let mut chart = AckChart::default();
         chart.sample(&sample(0));
         chart.sample(&StatusSample {

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_key_resumes_a_paused_node_and_the_restart_key_starts_an_exited_one() {
+    fn the_action_of_the_pause_and_restart_keys_depends_on_the_node_state() {
         let mut model = model(Ownership::Theirs);
         let mut status = cluster();
         let words = |model: &Model, key| model.node_command(key).unwrap().words();
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn ctrl_c_in_the_dashboard_asks_for_confirmation_and_a_second_press_stops_the_cluster() {
+    fn pressing_ctrl_c_twice_in_the_dashboard_stops_the_cluster() {
         let control_c = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
         for mode in [Mode::Normal, Mode::Help, Mode::Choosing { at: 0 }] {
             let mut model = model(Ownership::Ours);

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_partition_table_tells_an_unresponsive_replica_from_a_node_without_a_replica() {
+    fn the_partition_table_marks_unresponsive_replicas() {
         let mut status = partition("t", 0, 1, 7);
         status.replicas = vec![NodeId(1), NodeId(2)];
         let rows = rows(&[node(1, vec![status])]);

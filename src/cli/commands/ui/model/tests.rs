@@ -57,7 +57,7 @@ fn the_partition_table_marks_the_replicas_of_a_node_that_stops_responding() {
 }
 
 #[test]
-fn the_partition_table_drops_the_last_status_of_a_node_as_soon_as_it_exits() {
+fn the_partition_table_drops_data_from_an_exited_node() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     let mut status = cluster();
@@ -85,7 +85,7 @@ fn the_dashboard_clears_its_data_while_it_is_disconnected_from_the_cluster() {
 }
 
 #[test]
-fn the_dashboard_keeps_connecting_if_the_cluster_it_launches_does_not_exist_yet() {
+fn the_dashboard_shows_connecting_while_a_new_cluster_is_being_launched() {
     let mut model = Model::new(String::from("dev"), Ownership::Ours);
     let error = ControlError::new(ControlErrorCode::NoCluster, "there is no cluster dev");
     model.apply(Message::Lost(Box::new(error)));

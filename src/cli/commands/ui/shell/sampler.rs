@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_sampler_adds_skipped_intervals_to_the_next_sample() {
+    async fn the_dashboard_counts_the_polling_intervals_since_the_last_measurement() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut sampler = Sampler::default();
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_sampler_counts_down_and_paused_nodes_as_unresponsive_without_polling_them() {
+    async fn the_dashboard_treats_stopped_and_paused_nodes_as_unresponsive() {
         let mut status = crate::cli::commands::ui::model::fixture::cluster();
         status.nodes[0].pid = None;
         status.nodes[1].state = crate::supervisor::NodeState::Paused;

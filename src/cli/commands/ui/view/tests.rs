@@ -321,7 +321,7 @@ fn drawing_never_panics_at_any_terminal_size() {
 }
 
 #[test]
-fn sixty_columns_still_show_node_states_and_roles() {
+fn the_dashboard_shows_node_states_and_roles_in_a_60_column_terminal() {
     let picture = picture(&killed(), (60, 24));
     for word in ["node-2", "○ exited", "★ leader", "kill 2", "degraded"] {
         assert!(picture.contains(word), "{word} is not in\n{picture}");
@@ -346,7 +346,7 @@ fn an_outage_is_drawn_with_its_own_symbol() {
 }
 
 #[test]
-fn the_text_is_the_same_without_color() {
+fn the_dashboard_shows_the_same_text_with_and_without_color() {
     let mut terminal = Terminal::new(TestBackend::new(LARGE.0, LARGE.1)).unwrap();
     let model = killed();
     let plain = picture(&model, LARGE);

@@ -130,7 +130,7 @@ fn only_a_read_committed_fetch_lists_aborted_transactions() {
 }
 
 #[test]
-fn a_fetch_of_committed_records_waits_at_the_last_stable_offset() {
+fn a_read_committed_fetch_waits_for_more_data_at_the_last_stable_offset() {
     let mut data = found(batch(5, 2), 9);
     data.offsets.last_stable = 7;
     let request = asks(1).with_min_bytes(1 << 20).with_max_bytes(i32::MAX);
@@ -201,7 +201,7 @@ fn fetches_with_a_replica_id_are_rejected() {
 }
 
 #[test]
-fn a_fetch_waits_for_min_bytes_unless_a_partition_has_an_error() {
+fn a_fetch_completes_when_min_bytes_are_available_or_a_partition_fails() {
     let request = asks(2).with_min_bytes(100);
     let small = || Ok(found(batch(5, 1), 6));
     assert!(!is_complete(
@@ -237,7 +237,7 @@ fn min_bytes_is_capped_at_the_response_size_limit() {
 }
 
 #[test]
-fn only_the_first_batch_may_exceed_the_size_limit() {
+fn only_the_first_batch_of_a_fetch_response_can_exceed_the_size_limit() {
     let mut budget = FetchBudget::new(100);
     let large = Bytes::from(vec![0; 150]);
     assert_eq!(budget.limit(0), Some(0));

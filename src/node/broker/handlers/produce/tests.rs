@@ -108,7 +108,7 @@ fn a_non_leader_responds_with_the_current_leader_and_its_endpoint() {
 }
 
 #[test]
-fn each_result_is_reported_for_its_own_partition() {
+fn the_produce_response_has_a_separate_result_for_each_partition() {
     let answer = respond(8, &outcomes(), |_, _| None);
     let found: Vec<_> = answer.responses[0]
         .partition_responses
@@ -251,7 +251,7 @@ fn a_compacted_topic_rejects_records_without_a_key() {
 }
 
 #[test]
-fn log_append_time_is_set_and_the_checksum_updated() {
+fn the_broker_timestamps_batches_for_a_log_append_time_topic() {
     let topic = [("message.timestamp.type", "LogAppendTime")];
     let checked = check_with(VALIDATOR, batch_at(&[5]), &topic).unwrap();
     let header = BatchHeader::parse(&checked).unwrap();

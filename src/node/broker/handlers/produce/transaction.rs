@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transactional_request_may_have_only_one_producer() {
+    fn the_broker_rejects_a_second_producer_id_in_one_transactional_request() {
         let (guards, question) = take_guards(&request(&[7, 8]), |_, _, _| Ok(guard(false)));
         assert_eq!(question.unwrap().partitions, [partition(0)]);
         let mixed = Err(ResponseError::InvalidProducerIdMapping);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn transaction_abortable_becomes_invalid_txn_state_before_produce_v11() {
+    fn produce_versions_below_11_map_transaction_abortable_to_invalid_txn_state() {
         let code = |version| client_error(version, ResponseError::TransactionAbortable).code();
         assert_eq!((code(7), code(11)), (48, 120));
     }

@@ -103,7 +103,7 @@ fn recovery_keeps_all_acked_entries_after_a_disk_loss_and_a_leader_crash() {
 
 /// Each flaw leaves out one part of the recovery rule. The checker must find a violation.
 #[test]
-fn the_model_checker_finds_each_bug_deliberately_added_to_the_recovery_algorithm() {
+fn the_model_checker_finds_each_planted_bug_in_the_recovery_algorithm() {
     check(Some(Flaw::GuessedEnd), 4, 0).assert_any_discovery(NOTHING_LOST);
     check(Some(Flaw::OldAnswers), 3, 1).assert_any_discovery(NOTHING_LOST);
     check(Some(Flaw::SyncedEnd), 3, 0).assert_any_discovery(NOTHING_LOST);

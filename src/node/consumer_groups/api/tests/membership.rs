@@ -243,7 +243,7 @@ async fn a_heartbeat_is_answered_at_every_version() {
 }
 
 #[tokio::test]
-async fn a_member_leaves_at_every_version() {
+async fn leave_group_removes_a_member_at_every_api_version() {
     for version in versions(ApiKey::LeaveGroup) {
         let stage = Stage::leading();
         let member = settle(&stage).await;

@@ -184,7 +184,7 @@ async fn offset_fetch_without_a_topic_list_returns_all_committed_offsets() {
 }
 
 #[tokio::test]
-async fn a_topic_that_was_created_again_has_no_offsets() {
+async fn a_recreated_topic_has_no_committed_consumer_offsets() {
     let stage = Stage::leading();
     commit_at(&stage, 9, commit_request(vec![partition(1, 100)])).await;
     // A new coordinator knows only what is in the log.
@@ -248,7 +248,7 @@ async fn null_offset_metadata_is_stored_as_empty() {
 }
 
 #[tokio::test]
-async fn a_member_commit_to_an_unknown_group_fails_for_every_partition() {
+async fn an_offset_commit_by_a_member_of_an_unknown_consumer_group_is_rejected() {
     let stage = Stage::leading();
     let request = commit_request(vec![partition(0, 1), partition(1, 1)])
         .with_member_id(text("m"))

@@ -125,7 +125,7 @@ async fn a_later_plain_offset_commit_overrides_a_transactional_one() {
 }
 
 #[tokio::test]
-async fn the_last_written_group_offset_wins_regardless_of_transaction_commit_order() {
+async fn the_last_written_consumer_offset_wins_when_two_transactions_overlap() {
     for order in [[PRODUCER, OTHER], [OTHER, PRODUCER]] {
         let stage = Stage::leading();
         let later = request(9).with_producer_id(ProducerId(OTHER));
@@ -139,7 +139,7 @@ async fn the_last_written_group_offset_wins_regardless_of_transaction_commit_ord
 }
 
 #[tokio::test]
-async fn commits_from_unverified_producers_or_unknown_members_are_rejected() {
+async fn txn_offset_commit_rejects_a_wrong_producer_epoch_or_group_generation() {
     let stage = Stage::leading();
     let unverified = Err(ResponseError::InvalidProducerEpoch);
     assert_eq!(commit(&stage, (3, request(5)), unverified).await, 47);

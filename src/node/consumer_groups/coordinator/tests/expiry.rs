@@ -20,7 +20,7 @@ fn offsets_of_an_empty_group_expire_after_the_retention_time() {
 }
 
 #[test]
-fn a_group_whose_last_offset_is_deleted_remains_until_offset_expiration_runs() {
+fn offset_expiration_removes_a_consumer_group_that_has_no_offsets_left() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 1);
     bench.store_all();
@@ -56,7 +56,7 @@ fn offsets_after_expiry(bench: &mut Bench, retention: Duration) -> [Option<i64>;
 }
 
 #[test]
-fn the_retention_time_of_a_commit_overrides_the_brokers_retention_time() {
+fn an_offset_commit_can_override_the_default_offset_retention_time() {
     for retention in [Duration::ZERO, RETENTION] {
         let mut bench = Bench::new();
         commit_until(&mut bench, "t", i64::MAX);

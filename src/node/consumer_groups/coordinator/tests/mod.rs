@@ -236,7 +236,7 @@ fn an_offset_is_not_visible_after_its_write_fails() {
 }
 
 #[test]
-fn a_later_commit_replaces_an_earlier_one_even_with_a_lower_offset() {
+fn an_offset_commit_can_lower_the_committed_offset() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 5);
     bench.commit_to("g", "t", 0, 3);
@@ -280,7 +280,7 @@ fn session_timeouts_restart_when_the_coordinator_reloads() {
 }
 
 #[test]
-fn tombstoned_records_leave_no_state_after_a_reload() {
+fn deleted_consumer_groups_stay_deleted_after_a_coordinator_reload() {
     let mut bench = Bench::new();
     bench.stable("g");
     bench.commit_to("h", "t", 0, 1);
@@ -309,7 +309,7 @@ fn only_a_group_without_members_can_be_deleted() {
 }
 
 #[test]
-fn deleting_a_group_also_deletes_its_in_flight_commits() {
+fn deleting_a_consumer_group_discards_in_flight_offset_commits() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 1);
     bench.store(Ok(()));
@@ -359,7 +359,7 @@ fn requests_to_an_unknown_group_are_rejected() {
 }
 
 #[test]
-fn a_commit_too_large_for_a_record_is_rejected() {
+fn the_coordinator_rejects_an_oversized_offset_commit() {
     let mut bench = Bench::new();
     let request = bench.request();
     let mut changes = Vec::new();
@@ -462,7 +462,7 @@ fn recent_offsets_and_those_of_an_active_group_do_not_expire() {
 }
 
 #[test]
-fn an_active_coordinator_replays_offset_records_but_skips_group_metadata() {
+fn an_active_coordinator_skips_group_metadata_records_during_log_replay() {
     let mut bench = Bench::new();
     bench.stable("g");
     let stale_group = bench.log[0].clone();

@@ -47,7 +47,7 @@ fn offsets_of_deleted_and_recreated_topics_are_purged() {
 }
 
 #[test]
-fn purging_offsets_of_a_deleted_topic_keeps_a_pending_commit_for_the_recreated_topic() {
+fn purging_stale_offsets_keeps_a_pending_offset_commit_for_a_recreated_topic() {
     let mut bench = Bench::new();
     let [before, after] = [0; 2].map(|_| TopicId::random());
     bench.commit_for(before, "t", 100);
@@ -60,7 +60,7 @@ fn purging_offsets_of_a_deleted_topic_keeps_a_pending_commit_for_the_recreated_t
 }
 
 #[test]
-fn removing_offsets_of_deleted_topics_keeps_those_pending_in_an_open_transaction() {
+fn offset_cleanup_keeps_the_pending_offsets_of_an_open_transaction() {
     let (mut bench, mut other) = (Bench::new(), Bench::new());
     let [before, after] = [0; 2].map(|_| TopicId::random());
     bench.commit_for(before, "t", 100);

@@ -131,7 +131,7 @@ fn members_that_do_not_rejoin_in_time_are_removed() {
 }
 
 #[test]
-fn a_rebalance_replaces_the_group_leader_only_if_it_does_not_rejoin() {
+fn a_rebalance_replaces_a_consumer_group_leader_that_does_not_rejoin() {
     let mut bench = Bench::stable(&["b", "a"]);
     let a = bench.join(JoinRequest {
         protocols: offers(&["roundrobin", "range"]),
@@ -194,7 +194,7 @@ fn a_member_without_a_common_protocol_is_rejected() {
 }
 
 #[test]
-fn the_first_member_must_send_a_protocol_type_and_a_strategy() {
+fn an_empty_group_rejects_a_join_without_a_protocol_type_or_assignment_strategy() {
     let nameless = JoinRequest {
         protocol_type: String::new(),
         ..newcomer("a")
@@ -212,7 +212,7 @@ fn the_first_member_must_send_a_protocol_type_and_a_strategy() {
 }
 
 #[test]
-fn a_follower_that_rejoins_with_the_same_metadata_triggers_no_rebalance() {
+fn a_non_leader_member_triggers_no_rebalance_by_rejoining_with_unchanged_metadata() {
     let mut bench = Bench::stable(&["a", "b"]);
     let again = bench.join_now(member("b")).unwrap();
     assert_eq!(again.generation, 2);
@@ -222,7 +222,7 @@ fn a_follower_that_rejoins_with_the_same_metadata_triggers_no_rebalance() {
 }
 
 #[test]
-fn a_rejoining_leader_triggers_a_rebalance() {
+fn a_rebalance_starts_when_the_consumer_group_leader_rejoins() {
     let mut bench = Bench::stable(&["a", "b"]);
     let a = bench.join(member("a"));
     assert_eq!(bench.joined(a), None);
@@ -230,7 +230,7 @@ fn a_rejoining_leader_triggers_a_rebalance() {
 }
 
 #[test]
-fn a_join_retried_before_the_sync_gets_the_same_response() {
+fn a_retried_join_group_request_does_not_start_a_new_generation() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let again = bench.join_now(member("a")).unwrap();
@@ -239,7 +239,7 @@ fn a_join_retried_before_the_sync_gets_the_same_response() {
 }
 
 #[test]
-fn a_members_second_join_fails_its_pending_join_with_rebalance_in_progress() {
+fn a_repeated_join_group_request_replaces_the_pending_request() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     let again = bench.join(member("b"));
@@ -269,7 +269,7 @@ fn group_size_is_limited() {
 }
 
 #[test]
-fn member_metadata_per_group_is_limited() {
+fn a_consumer_group_rejects_a_new_member_with_oversized_metadata() {
     let mut bench = Bench::stable(&["a"]);
     let huge = JoinRequest {
         protocols: vec![AssignmentProtocol {

@@ -47,7 +47,7 @@ fn an_unknown_member_cannot_leave() {
 }
 
 #[test]
-fn a_pending_member_can_leave() {
+fn the_join_phase_completes_when_the_last_pending_member_leaves() {
     let mut bench = Bench::stable(&["a"]);
     let id_only = JoinRequest {
         version: 4,
@@ -152,7 +152,7 @@ fn members_that_never_sync_are_dropped() {
 }
 
 #[test]
-fn a_dead_group_rejects_requests_until_its_removal_is_canceled() {
+fn a_dead_consumer_group_rejects_joins_and_heartbeats() {
     let mut bench = Bench::new();
     bench.group.mark_dead(bench.effects.now);
     let answer = bench.join_now(newcomer("a"));

@@ -71,7 +71,7 @@ fn the_old_member_id_of_a_restarted_static_member_is_fenced() {
 }
 
 #[test]
-fn a_restarted_static_leader_does_not_recompute_the_assignment() {
+fn a_static_consumer_group_leader_does_not_reassign_partitions_after_a_restart() {
     for (version, skips, leader, sent) in [(8, false, "a", 0), (9, true, "a2", 2)] {
         let mut bench = pair();
         let again = bench.join(JoinRequest {
@@ -87,7 +87,7 @@ fn a_restarted_static_leader_does_not_recompute_the_assignment() {
 }
 
 #[test]
-fn a_static_member_that_restarts_with_another_strategy_triggers_a_rebalance() {
+fn a_static_member_triggers_a_rebalance_by_changing_the_assignment_strategy() {
     let mut bench = Bench::new();
     bench.settle(vec![JoinRequest {
         protocols: offers(&["range", "sticky"]),
@@ -126,7 +126,7 @@ fn a_pending_request_of_a_replaced_static_member_is_fenced() {
 }
 
 #[test]
-fn a_static_rejoin_that_cannot_be_stored_fails_and_can_be_retried() {
+fn a_static_member_can_retry_a_rejoin_after_a_storage_error() {
     let mut bench = pair();
     let again = bench.join(static_newcomer("ib", "b2"));
     bench.store(Err(ResponseError::CoordinatorNotAvailable));
@@ -138,7 +138,7 @@ fn a_static_rejoin_that_cannot_be_stored_fails_and_can_be_retried() {
 }
 
 #[test]
-fn a_static_member_joins_a_rebalance_that_starts_while_its_rejoin_is_being_stored() {
+fn a_restarting_static_member_takes_part_in_a_concurrent_rebalance() {
     let mut bench = pair();
     let b = bench.join(static_newcomer("ib", "b2"));
     let c = bench.join(newcomer("c"));
@@ -150,7 +150,7 @@ fn a_static_member_joins_a_rebalance_that_starts_while_its_rejoin_is_being_store
 }
 
 #[test]
-fn a_static_member_may_be_absent_until_its_session_timeout() {
+fn a_rebalance_keeps_an_absent_static_member_until_the_session_timeout() {
     let mut bench = pair();
     bench.join(newcomer("c"));
     bench.join(rejoining("ia", "a"));
@@ -161,7 +161,7 @@ fn a_static_member_may_be_absent_until_its_session_timeout() {
 }
 
 #[test]
-fn a_static_member_that_restarts_during_its_first_join_does_not_expire_while_it_waits() {
+fn a_restarted_static_member_does_not_expire_during_the_join_phase() {
     let mut bench = pair();
     bench.join(static_newcomer("ic", "c"));
     let again = bench.join(static_newcomer("ic", "c2"));
@@ -194,7 +194,7 @@ fn static_members_stay_in_the_group_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn the_join_phase_of_a_static_group_is_extended_until_a_member_rejoins() {
+fn a_rebalance_does_not_finish_until_at_least_one_static_member_rejoins() {
     let mut bench = Bench::new();
     bench.settle(vec![
         JoinRequest {

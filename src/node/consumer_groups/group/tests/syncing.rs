@@ -155,7 +155,7 @@ fn a_heartbeat_between_join_group_and_sync_group_is_accepted() {
 }
 
 #[test]
-fn a_commit_with_a_wrong_generation_or_member_is_rejected() {
+fn an_offset_commit_with_a_wrong_generation_or_member_id_is_rejected() {
     let mut bench = Bench::stable(&["a"]);
     let mut check = |member_id: &str, generation: i32| {
         let committer = CommitIdentity {
@@ -186,7 +186,7 @@ fn an_empty_group_accepts_commits_without_a_generation() {
 }
 
 #[test]
-fn a_group_accepts_commits_in_the_join_phase_but_not_in_the_sync_phase() {
+fn a_consumer_group_rejects_offset_commits_in_the_sync_phase_of_a_rebalance() {
     let mut bench = Bench::stable(&["a"]);
     let committer = CommitIdentity {
         member_id: "a",

@@ -188,7 +188,7 @@ async fn a_coordinator_that_was_replaced_returns_no_offsets() {
 }
 
 #[tokio::test]
-async fn a_follower_rejects_group_requests() {
+async fn a_follower_rejects_an_offset_commit_with_not_coordinator() {
     let stage = Stage::over(Arc::default());
     let answer = stage.commit(0, 1).await;
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
@@ -272,7 +272,7 @@ async fn a_standby_coordinator_loads_committed_offsets_before_it_becomes_the_lea
 }
 
 #[tokio::test]
-async fn a_follower_reads_the_log_again_if_it_may_have_missed_a_tombstone() {
+async fn a_follower_reloads_the_offsets_log_if_compaction_removes_an_unread_tombstone() {
     let stage = Stage::over(Arc::default());
     let value = offset_value(5);
     let keys = [0, 1].map(|partition| offset_key("g", "t", partition));
@@ -289,7 +289,7 @@ async fn a_follower_reads_the_log_again_if_it_may_have_missed_a_tombstone() {
 }
 
 #[tokio::test]
-async fn pending_requests_fail_when_leadership_ends() {
+async fn a_pending_offset_commit_fails_when_the_node_stops_being_coordinator() {
     let stage = Stage::leading();
     stage.offset(0).await.unwrap();
     stage.log.set(Mode::Hold);
@@ -346,7 +346,7 @@ async fn an_offset_commit_can_be_retried_after_a_rejected_append() {
 }
 
 #[tokio::test]
-async fn an_offset_commit_that_timed_out_but_was_stored_becomes_visible() {
+async fn the_coordinator_serves_a_stored_offset_after_the_offset_commit_timed_out() {
     let stage = Stage::leading();
     stage
         .log
@@ -357,7 +357,7 @@ async fn an_offset_commit_that_timed_out_but_was_stored_becomes_visible() {
 }
 
 #[tokio::test]
-async fn an_offset_commit_that_timed_out_but_was_stored_takes_effect_with_the_next_commit() {
+async fn a_timed_out_offset_commit_takes_effect_if_the_log_stored_the_offset() {
     let stage = Stage::leading();
     stage.log.mute_high_watermark_updates();
     stage
@@ -384,7 +384,7 @@ async fn an_offset_commit_fails_with_not_coordinator_if_the_term_changes_before_
 }
 
 #[tokio::test]
-async fn an_unreadable_log_causes_coordinator_load_in_progress() {
+async fn the_coordinator_returns_load_in_progress_if_the_offsets_log_is_unreadable() {
     let log = Arc::new(MemoryLog::default());
     log.lead(1);
     let writer = Stage::over(Arc::clone(&log));

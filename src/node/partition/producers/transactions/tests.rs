@@ -58,7 +58,7 @@ fn a_commit_marker_lets_the_last_stable_offset_advance() {
 }
 
 #[test]
-fn an_aborted_transaction_is_listed_for_ranges_that_overlap_it() {
+fn the_producer_table_lists_the_aborted_transactions_in_an_offset_range() {
     let mut table = opened();
     append(&mut table, 8, 11);
     append(&mut table, PRODUCER, 12);
@@ -156,7 +156,7 @@ fn a_batch_is_rejected_if_its_transaction_ends_between_verification_and_append()
 }
 
 #[test]
-fn a_transaction_marker_invalidates_earlier_verifications_even_with_no_open_transaction() {
+fn an_abort_marker_invalidates_an_earlier_transaction_verification() {
     let mut table = ProducerTable::default();
     let guard = table.transaction_guard(PRODUCER);
     table.end_transaction(&marker(TransactionResult::Abort), 5);
@@ -267,7 +267,7 @@ proptest! {
 }
 
 #[test]
-fn a_partition_accepts_abort_markers_from_a_newer_coordinator_that_lost_log_entries() {
+fn a_partition_accepts_abort_markers_after_the_coordinator_loses_log_entries() {
     let numbered = |coordinator_epoch, outcome| Marker {
         coordinator_epoch,
         outcome: Some(outcome),
@@ -287,7 +287,7 @@ fn a_partition_accepts_abort_markers_from_a_newer_coordinator_that_lost_log_entr
 }
 
 #[test]
-fn a_commit_marker_resent_after_data_loss_is_appended_only_if_it_is_not_a_duplicate() {
+fn a_partition_deduplicates_transaction_markers_resent_after_data_loss() {
     let mut table = opened();
     let first = Marker {
         outcome: Some(5),

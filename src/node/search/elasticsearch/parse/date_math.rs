@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn date_math_adds_to_subtracts_from_and_rounds_the_current_time() {
+    fn the_date_math_parser_evaluates_expressions_relative_to_now() {
         assert_eq!(down("now"), NOW);
         assert_eq!(down("now-1h"), NOW - 3_600_000);
         assert_eq!(down("now/d"), down("2026-03-31"));

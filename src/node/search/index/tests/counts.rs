@@ -80,7 +80,7 @@ impl Talk {
 }
 
 #[test]
-fn a_terms_aggregation_has_exact_counts_on_an_index_with_many_unmerged_parts() {
+fn a_terms_aggregation_has_exact_counts_on_an_unmerged_index() {
     let talk = Talk::of(20);
     let total: u64 = talk.counts.values().sum();
     for size in [1, 3, 10, 40, 200] {
@@ -104,7 +104,7 @@ fn a_terms_aggregation_has_exact_counts_on_an_index_with_many_unmerged_parts() {
 }
 
 #[test]
-fn min_doc_count_applies_to_the_total_of_all_splits() {
+fn min_doc_count_applies_to_term_counts_over_the_whole_index() {
     let talk = Talk::of(12);
     let terms = json!({ "field": "w.keyword", "size": 500, "min_doc_count": 60 });
     let asked = json!({ "t": { "terms": terms } });

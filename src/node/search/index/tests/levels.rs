@@ -25,7 +25,7 @@ fn is_complete(fixture: &Fixture) {
 }
 
 #[test]
-fn index_segments_stay_in_memory_until_there_are_enough_records_to_write_them_to_disk() {
+fn the_search_index_keeps_small_segments_in_memory() {
     let mut fixture = Fixture::new();
     fixture.push_many(3000);
     fixture.settle();
@@ -80,7 +80,7 @@ fn the_search_index_merges_its_small_on_disk_parts_into_larger_ones() {
 }
 
 #[test]
-fn a_restart_reuses_splits_on_disk_and_indexes_the_rest() {
+fn the_search_index_reuses_the_files_on_disk_after_a_restart() {
     let mut fixture = Fixture::new();
     fixture.push_many(41_000);
     fixture.settle();
@@ -179,7 +179,7 @@ fn the_search_index_recovers_from_a_missing_index_file() {
 }
 
 #[test]
-fn a_truncated_split_file_is_detected() {
+fn the_search_index_recovers_from_a_truncated_index_file() {
     for ending in ["manifest", "meta.json", ".term", ".store"] {
         heals_from(|split| {
             let file = file(split, ending);
@@ -190,7 +190,7 @@ fn a_truncated_split_file_is_detected() {
 }
 
 #[test]
-fn a_search_returns_an_error_if_an_open_index_file_was_truncated() {
+fn a_search_returns_an_error_if_an_index_file_is_truncated() {
     for ending in [".idx", ".fast"] {
         let mut fixture = Fixture::new();
         fixture.push_many(20_000);
@@ -214,7 +214,7 @@ fn a_search_returns_an_error_if_an_open_index_file_was_truncated() {
 }
 
 #[test]
-fn an_open_index_split_stays_searchable_after_its_files_are_deleted() {
+fn a_loaded_index_stays_searchable_after_index_files_are_deleted() {
     let mut fixture = Fixture::new();
     fixture.push_many(20_000);
     fixture.settle();
@@ -223,7 +223,7 @@ fn an_open_index_split_stays_searchable_after_its_files_are_deleted() {
 }
 
 #[test]
-fn a_reopened_search_index_removes_unfinished_files_and_files_of_other_partitions() {
+fn reopening_a_search_index_removes_stray_files() {
     let mut fixture = Fixture::new();
     fixture.push_many(61_000);
     fixture.settle();
@@ -257,7 +257,7 @@ fn a_reopened_search_index_removes_unfinished_files_and_files_of_other_partition
 }
 
 #[test]
-fn a_restart_keeps_only_the_larger_of_two_index_parts_with_overlapping_offsets() {
+fn a_restart_deletes_index_files_left_over_from_a_merge() {
     let mut fixture = Fixture::new();
     fixture.push_many(160_000);
     let mut turn = fixture.index.blocking_lock();
@@ -392,7 +392,7 @@ fn the_search_index_rebuilds_its_in_memory_parts_after_they_are_dropped() {
 }
 
 #[test]
-fn the_records_of_a_deleted_index_split_are_indexed_again_after_a_restart() {
+fn a_restart_rebuilds_a_deleted_part_of_the_search_index() {
     let mut fixture = Fixture::new();
     // A short first batch, so that the index splits start inside batches.
     fixture.push_many(7);

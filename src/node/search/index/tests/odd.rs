@@ -141,7 +141,7 @@ fn a_document_is_returned_as_it_was_produced() {
 }
 
 #[test]
-fn every_codec_is_indexed_and_control_batches_are_skipped() {
+fn records_are_searchable_with_every_compression_codec() {
     let mut fixture = Fixture::new();
     let codecs = [
         Compression::None,
@@ -197,7 +197,7 @@ fn a_batch_that_cannot_be_decompressed_is_skipped() {
 }
 
 #[test]
-fn the_index_mapping_infers_one_type_per_json_field_even_from_mixed_values() {
+fn the_search_index_infers_one_type_per_json_field() {
     let fixture = Fixture::of(&[
         r#"{"a":1,"b":true,"c":"x","d":"2026-01-01","e":{"f":1}}"#,
         r#"{"a":1.5,"b":"no","c":["y","z"],"d":"2026-01-02","e":{"f":null}}"#,
@@ -264,7 +264,7 @@ proptest! {
 }
 
 #[test]
-fn record_values_omitted_from_search_hits_do_not_count_toward_the_response_size_limit() {
+fn omitted_record_values_do_not_count_toward_the_search_response_limit() {
     let mut fixture = Fixture::new();
     let large = "x".repeat(900_000);
     let headers = [(Bytes::from("trace"), Some(Bytes::from("7")))];

@@ -178,7 +178,7 @@ fn an_integer_in_a_query_matches_numbers_and_dates_in_epoch_milliseconds() {
 }
 
 #[test]
-fn range_queries_reject_boolean_bounds_and_dates_after_the_year_2262() {
+fn range_queries_reject_unsupported_bounds() {
     let fixture = fixture();
     let far = Bound::Included(Scalar::Date(i64::MAX / 1_000_000 + 1));
     let words = fixture

@@ -237,7 +237,7 @@ fn inflated(frame: &[u8], count: Count, value: u32) -> Vec<u8> {
 }
 
 #[test]
-fn a_count_larger_than_the_remaining_frame_is_rejected() {
+fn the_decoder_rejects_an_element_count_that_exceeds_the_remaining_bytes() {
     for subject in subjects() {
         let made = make(subject, Plan::Valid, 4);
         for count in &made.counts {

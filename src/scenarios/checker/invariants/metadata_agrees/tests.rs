@@ -30,7 +30,7 @@ fn the_metadata_check_passes_if_all_nodes_report_the_same_metadata() {
 }
 
 #[test]
-fn a_node_may_omit_leader_epochs_but_must_agree_on_the_leader() {
+fn the_metadata_check_accepts_a_response_without_leader_epochs() {
     let [_, two, three] = nodes();
     let with = |leader| result([metadata(1, leader, -1), two.clone(), three.clone()]);
     assert_eq!(
@@ -40,7 +40,7 @@ fn a_node_may_omit_leader_epochs_but_must_agree_on_the_leader() {
 }
 
 #[test]
-fn a_missing_leader_or_incomplete_isr_is_a_violation_even_if_all_nodes_agree() {
+fn the_metadata_check_fails_if_all_nodes_report_an_unhealthy_partition() {
     let changes: [fn(&mut PartitionSeen); 4] = [
         |partition| partition.leader = None,
         |partition| partition.error = 56,
@@ -102,7 +102,7 @@ fn the_checker_compares_only_the_latest_metadata_response_of_each_node() {
 }
 
 #[test]
-fn the_check_fails_if_no_node_lists_a_topic_that_was_never_deleted() {
+fn the_metadata_check_fails_if_a_topic_vanishes_from_all_nodes() {
     let empty = nodes().map(|seen| MetadataSeen {
         topics: Vec::new(),
         ..seen
@@ -173,7 +173,7 @@ fn with_earlier(change: impl FnOnce(&mut MetadataSeen)) -> InvariantResult {
 }
 
 #[test]
-fn the_metadata_check_accepts_stale_but_not_invalid_responses_during_a_run() {
+fn the_metadata_check_fails_on_an_invalid_response_in_the_middle_of_a_run() {
     let stale = with_earlier(|seen| seen.topics[0].partitions[0].isr.clear());
     assert_eq!(stale, InvariantResult::Passed);
     let changes: [fn(&mut MetadataSeen); 9] = [

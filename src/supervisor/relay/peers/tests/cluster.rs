@@ -114,7 +114,7 @@ async fn a_network_partition_and_a_link_cut_can_be_active_at_the_same_time() {
 }
 
 #[tokio::test]
-async fn a_blocked_link_forwards_no_bytes_while_another_link_is_being_unblocked() {
+async fn unblocking_one_link_keeps_another_link_blocked() {
     let cluster = Cluster::new(3).await;
     let (mut one, mut two) = cluster.connected(ONE, TWO).await;
     let [stays, ends] = [TWO, THREE].map(|to| LinkFault::Cut { from: ONE, to });
@@ -128,7 +128,7 @@ async fn a_blocked_link_forwards_no_bytes_while_another_link_is_being_unblocked(
 }
 
 #[tokio::test]
-async fn a_link_probe_does_not_mistake_an_unresponsive_node_or_a_delay_for_dropped_traffic() {
+async fn a_link_probe_reports_dropped_traffic_only_for_a_cut_link() {
     let cluster = Cluster::new(2).await;
     let probe = cluster.relays.probes(&crate::model::Engine::Own).remove(0);
     let slow = LinkFault::Slow {

@@ -187,7 +187,7 @@ async fn the_relay_forwards_bytes_unchanged_while_delays_are_turned_on_and_off()
 }
 
 #[tokio::test]
-async fn a_refused_upstream_connection_resets_the_client() {
+async fn the_relay_resets_the_client_connection_if_the_target_port_is_closed() {
     let Stage {
         relay,
         control: _control,
@@ -199,7 +199,7 @@ async fn a_refused_upstream_connection_resets_the_client() {
 }
 
 #[tokio::test]
-async fn the_proxy_resets_the_other_end_of_a_connection_when_one_end_closes() {
+async fn a_relay_resets_a_connection_when_either_end_closes() {
     let stage = Stage::new().await;
     let (mut client, server) = stage.connected().await;
     drop(server);
@@ -252,7 +252,7 @@ async fn a_connection_opened_while_the_relay_drops_traffic_is_reset_when_the_fau
 }
 
 #[tokio::test]
-async fn the_relay_releases_a_connection_that_the_client_closes_while_traffic_is_dropped() {
+async fn the_relay_cleans_up_a_closed_connection_while_dropping_traffic() {
     let stage = Stage::new().await;
     stage.control.set(Pass, Drop);
     let mut client = stage.dial().await;
@@ -263,7 +263,7 @@ async fn the_relay_releases_a_connection_that_the_client_closes_while_traffic_is
 }
 
 #[tokio::test]
-async fn a_relay_that_drops_traffic_hides_a_connection_close_until_the_fault_ends() {
+async fn a_relay_does_not_forward_a_connection_close_while_dropping_traffic() {
     let stage = Stage::new().await;
     let (mut client, server) = stage.connected().await;
     stage.control.set(Drop, Drop);

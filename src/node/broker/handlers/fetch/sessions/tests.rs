@@ -105,7 +105,7 @@ fn with_records(partition: i32) -> PartitionData {
 }
 
 #[test]
-fn epoch_0_opens_a_fetch_session_and_epoch_1_updates_its_partitions() {
+fn an_incremental_fetch_updates_the_partitions_of_the_fetch_session() {
     let mut stage = Stage::new();
     let mut request = asks(0, 0, &[(0, 5), (1, 6)]);
     let begun = stage.begin(&mut request).unwrap();
@@ -155,7 +155,7 @@ fn a_fetch_session_cannot_mix_topic_names_and_topic_ids() {
 }
 
 #[test]
-fn a_fetch_session_distinguishes_equal_partition_numbers_by_topic_id() {
+fn a_fetch_session_tracks_topics_by_topic_id() {
     let mut stage = Stage::new();
     let (old, new) = (Uuid::from_u128(1), Uuid::from_u128(2));
     let topic = |id| {
@@ -211,7 +211,7 @@ fn an_incremental_fetch_response_contains_only_changed_partitions() {
 }
 
 #[test]
-fn a_fetch_session_returns_a_partition_while_it_has_an_error_and_once_after_it_recovers() {
+fn a_fetch_session_repeats_a_partition_error_in_every_response() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     let lost = PartitionData::default()
@@ -229,7 +229,7 @@ fn a_fetch_session_returns_a_partition_while_it_has_an_error_and_once_after_it_r
 }
 
 #[test]
-fn a_partition_update_omitted_from_an_empty_fetch_response_is_sent_in_the_next_one() {
+fn a_fetch_session_still_returns_changed_partitions_after_an_empty_response() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     assert_eq!(stage.answer(id, Vec::new()), [0; 0]);
@@ -248,7 +248,7 @@ fn a_response_for_a_stale_session_epoch_is_rejected() {
 }
 
 #[test]
-fn a_fetch_session_moves_partitions_that_returned_records_to_the_end_of_its_order() {
+fn a_fetch_session_moves_just_served_partitions_to_the_back_of_the_queue() {
     let mut stage = Stage::new();
     let id = stage.start(4);
     let all = vec![with_records(0), data(1, 0), with_records(2), data(3, 0)];
@@ -297,7 +297,7 @@ fn the_least_recently_used_session_is_evicted() {
 }
 
 #[test]
-fn a_full_cache_evicts_the_smallest_session_older_than_two_minutes_for_a_larger_one() {
+fn a_full_cache_evicts_a_small_old_session_to_admit_a_larger_session() {
     let (mut stage, ids) = full_stage();
     stage.now += EVICTION_AGE + Duration::from_secs(1);
     for id in &ids {

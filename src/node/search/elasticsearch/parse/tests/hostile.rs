@@ -45,7 +45,7 @@ fn query_depth_is_limited() {
 }
 
 #[test]
-fn the_number_of_clauses_is_limited() {
+fn the_parser_rejects_a_query_with_too_many_clauses() {
     let clauses = |count: usize| {
         let all = json!({ "match_all": {} });
         json!({ "bool": { "should": vec![all; count] } })

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn every_commands_help_has_an_example_and_its_long_help_lists_the_exit_codes() {
+    fn the_long_help_of_every_command_includes_an_example_and_the_exit_codes() {
         let mut root = Arguments::command();
         root.build();
         for command in root.get_subcommands_mut() {

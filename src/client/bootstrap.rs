@@ -149,7 +149,7 @@ mod tests {
     const SOON: Duration = Duration::from_secs(5);
 
     #[tokio::test]
-    async fn a_bootstrap_list_is_parsed_and_an_invalid_address_is_reported() {
+    async fn the_bootstrap_list_parser_accepts_only_comma_separated_host_and_port_pairs() {
         let addrs = parse("127.0.0.1:9092, localhost:9192").await.unwrap();
         assert_eq!(addrs[0], "127.0.0.1:9092".parse().unwrap());
         assert!(addrs[1].ip().is_loopback());
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_broker_that_responds_is_chosen() {
+    async fn the_client_uses_the_next_bootstrap_broker_if_the_first_one_is_down() {
         let mut cluster = FakeCluster::start(3).await;
         cluster.kill(1).await;
         let addrs = cluster.addrs();

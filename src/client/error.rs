@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_error_displays_its_message() {
+    fn the_text_of_a_broker_error_shows_the_broker_address_error_code_and_message() {
         let error = CallError::Broker {
             addr: "127.0.0.1:9092".parse().unwrap(),
             code: ErrorCode(36),

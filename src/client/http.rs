@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_returns_the_status_and_the_body() {
+    async fn the_http_client_returns_the_status_and_body_of_a_503_response() {
         let reply = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 9\r\n\r\nnot ready";
         let (asked, answer) = ask("/health/ready", reply).await;
         assert!(asked.starts_with("GET /health/ready HTTP/1.1\r\nhost: 127.0.0.1:"));
@@ -262,13 +262,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_truncated_body_is_an_error() {
+    async fn a_request_fails_if_the_response_body_is_shorter_than_its_content_length() {
         let (_, answer) = ask("/", b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nabc").await;
         assert!(matches!(answer, Err(HttpError::Exchange { .. })));
     }
 
     #[tokio::test]
-    async fn an_oversized_body_is_rejected() {
+    async fn the_http_client_rejects_a_response_body_larger_than_16_mib() {
         let mut reply = b"HTTP/1.1 200 OK\r\ncontent-length: 16777217\r\n\r\n".to_vec();
         reply.resize(reply.len() + MAX_BODY + 1, b'x');
         let (_, answer) = ask("/", &reply).await;
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_without_a_listener_is_a_connect_error() {
+    async fn a_request_to_a_closed_port_fails_with_a_connect_error() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         drop(listener);

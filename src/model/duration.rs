@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_duration_unit_is_parsed() {
+    fn the_duration_parser_accepts_milliseconds_seconds_minutes_and_hours() {
         let read = |text| parse_duration(text).unwrap();
         assert_eq!(read("200ms"), Duration::from_millis(200));
         assert_eq!(read("10s"), Duration::from_secs(10));
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn combined_units_must_be_in_descending_order() {
+    fn a_duration_such_as_1m30s_parses_only_if_larger_units_come_first() {
         let read = |text| parse_duration(text).unwrap();
         assert_eq!(read("1m30s"), Duration::from_secs(90));
         assert_eq!(read("1h5ms"), Duration::from_millis(3_600_005));
@@ -119,7 +119,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn formatted_durations_round_trip(micros in 0u64..100_000_000_000) {
+        fn parsing_a_formatted_duration_returns_the_original_duration(micros in 0u64..100_000_000_000) {
             let duration = Duration::from_micros(micros);
             prop_assert_eq!(parse_duration(&show_duration(duration)), Ok(duration));
         }

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn node_id_parses_with_and_without_its_prefix() {
+    fn a_node_id_parses_from_a_bare_number_or_a_name_such_as_node_2() {
         assert_eq!("2".parse(), Ok(NodeId(2)));
         assert_eq!("node-2".parse(), Ok(NodeId(2)));
         assert!("node-x".parse::<NodeId>().is_err());

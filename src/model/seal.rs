@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_file_content_round_trips() {
+    fn a_value_encoded_as_a_checksummed_state_file_decodes_unchanged() {
         let text = seal(&vec![1, 2, 3]).unwrap();
         assert_eq!(unseal::<Vec<i32>>(&text).unwrap(), [1, 2, 3]);
     }
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_file_is_rejected() {
+    fn a_truncated_checksummed_file_is_rejected_as_malformed() {
         let text = seal(&vec![1, 2, 3]).unwrap();
         assert!(matches!(
             unseal::<Vec<i32>>(&text[..text.len() / 2]),

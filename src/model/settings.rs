@@ -323,7 +323,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_value_of_a_key_wins() {
+    fn a_setting_that_is_given_twice_takes_the_last_value() {
         let settings = Settings::parse(["num.partitions=4", "num.partitions=5"]).unwrap();
         assert_eq!(settings.num_partitions(), 5);
     }
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn internal_topics_have_replication_settings_of_their_own() {
+    fn internal_topics_ignore_the_default_replication_factor_setting() {
         let words = [
             "default.replication.factor=1",
             "transaction.state.log.replication.factor=5",

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filling_a_template_replaces_only_placeholders() {
+    fn filling_a_template_does_not_substitute_escaped_placeholders_or_shell_variables() {
         let template = Template(Spanned::new(0..0, "{id} {{id}} ${id} {A-b}".into()));
         assert_eq!(template.fill(|_| "{id}7".into()), "{id}7 {id} ${id} {A-b}");
     }

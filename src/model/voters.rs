@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joint_membership_needs_both_majorities() {
+    fn a_joint_raft_membership_needs_a_majority_of_both_the_old_and_the_new_voters() {
         let order = ids(&[4, 2, 3, 1]);
         let voters = Voters::new(&order, vec![ids(&[1, 2, 3]), ids(&[2, 3, 4])]);
         assert_eq!(voters.iter().collect::<Vec<_>>(), order);

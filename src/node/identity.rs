@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_waits_for_the_previous_process_to_release_the_lock() {
+    async fn a_starting_node_waits_for_the_previous_process_to_unlock_the_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         let spec = spec(dir.path(), 1, ClusterId::random());
         let before = lock_data_dir(&spec).await.unwrap();
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_identity_file_is_an_error() {
+    async fn a_node_rejects_its_data_directory_if_both_copies_of_its_identity_file_are_damaged() {
         let dir = tempfile::tempdir().unwrap();
         let spec = spec(dir.path(), 1, ClusterId::random());
         drop(lock_data_dir(&spec).await.unwrap());

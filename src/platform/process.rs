@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_reported_as_running_with_resident_memory() {
+    fn process_info_reports_the_state_and_memory_usage_of_a_running_process() {
         let own = ProcessInfo::of(std::process::id()).unwrap();
         assert!(!own.is_stopped && own.resident_mib() > 1, "{own:?}");
         assert_eq!(ProcessInfo::of(u32::MAX / 2), None);

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_lock_attempt_reports_the_lock_holder() {
+    fn locking_an_already_locked_port_reports_the_pid_of_the_lock_holder() {
         let place = tempfile::tempdir().unwrap();
         let locks = PortLocks::open(&place.path().join("ports")).unwrap();
         let LockAttempt::Locked(first) = locks.lock(7).unwrap() else {

@@ -137,7 +137,7 @@ fn a_port_bound_on_either_ipv4_or_ipv6_cannot_be_reserved() {
 }
 
 #[test]
-fn a_raft_port_can_be_reserved_even_if_it_is_in_use_on_ipv6() {
+fn a_raft_port_can_be_reserved_on_ipv4_even_if_it_is_in_use_on_ipv6() {
     if families().len() < 2 {
         return;
     }
@@ -188,7 +188,7 @@ fn concurrent_launchers_get_disjoint_ports() {
 }
 
 #[test]
-fn acquire_fails_if_the_requested_base_port_is_taken() {
+fn reserving_ports_fails_if_the_requested_base_port_is_taken() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
     let base = lease.plan().of(NodeId(1)).kafka;

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn valid_topic_names_are_accepted() {
+    fn a_topic_name_may_contain_letters_digits_dots_underscores_and_hyphens() {
         let longest = "a".repeat(MAX_LEN);
         for name in [
             "a",

@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_per_request_mode_sends_each_record_in_its_own_batch() {
+    async fn the_benchmark_sends_single_record_batches_if_set_to_one_record_per_request() {
         let (cluster, report) = run(90, BatchingMode::OnePerRequest).await;
         assert_eq!(report.messages, 1000);
         assert!(cluster.batches().iter().all(|records| *records == 1));

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_wait_that_times_out_reports_why_its_condition_last_failed() {
+    async fn a_timeout_error_names_the_awaited_condition_and_its_last_status() {
         let within = Duration::from_millis(10);
         let waited = until_now("a leader is named", within, || {
             Err::<(), _>(unmet!("no leader"))

@@ -234,7 +234,7 @@ async fn a_second_stop_request_forces_an_unresponsive_supervisor_to_exit() {
 }
 
 #[tokio::test]
-async fn the_launcher_maps_the_supervisor_exit_status_to_an_error_code() {
+async fn a_supervisor_exit_during_startup_is_reported_as_a_bug_unless_sigkill_caused_it() {
     for (last, code) in [
         ("kill -KILL $$", ControlErrorCode::Interrupted),
         ("kill -SEGV $$", ControlErrorCode::Bug),

@@ -253,7 +253,7 @@ fn commands_default_to_the_only_running_cluster() {
 }
 
 #[test]
-fn a_mistyped_topic_gets_a_suggestion() {
+fn a_mistyped_topic_name_gets_a_did_you_mean_hint() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.ok(&["topic", "create", "orders"]);

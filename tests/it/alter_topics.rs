@@ -15,7 +15,7 @@ use crate::{consume, produce};
 const ORDERS: (&str, u32) = ("orders", 0);
 
 #[tokio::test]
-async fn new_partitions_can_be_used_at_once_and_outlive_a_restart() {
+async fn partitions_added_to_a_topic_accept_records_at_once_and_keep_them_after_a_restart() {
     let cluster = Cluster::up(Data::Kept).await;
     cluster.create_topic("orders", 2).await;
     cluster.run("topic alter orders --partitions 5").await;

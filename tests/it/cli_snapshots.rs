@@ -178,7 +178,7 @@ fn cli_error_messages_match_the_snapshot_when_no_cluster_is_running() {
 }
 
 #[test]
-fn errors_of_a_running_cluster_match_their_snapshot() {
+fn the_error_output_of_invalid_commands_on_a_running_cluster_matches_the_snapshot() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["topic", "create", "orders"]);

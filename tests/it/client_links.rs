@@ -232,7 +232,7 @@ async fn the_client_relay_closes_connections_that_send_non_kafka_traffic() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn each_listener_advertises_its_own_address() {
+async fn metadata_advertises_the_host_of_the_listener_that_the_client_connected_to() {
     let user = User::new();
     let status = user.up(&["--listen-containers=127.0.0.2"]);
     let port = &status["nodes"][0]["ports"]["kafka"];

@@ -66,7 +66,7 @@ fn the_crash_test_fails_an_application_that_commits_offsets_before_producing() {
 }
 
 #[test]
-fn the_crash_test_rejects_an_at_least_once_consumer_if_exactly_once_is_expected() {
+fn an_at_least_once_consumer_fails_a_crash_test_that_expects_exactly_once() {
     let only = "--only=kill-before-offset-commit,no-offsets";
     let (code, verdict) = crash_test(
         &User::new(),
@@ -87,7 +87,7 @@ fn the_crash_test_rejects_an_at_least_once_consumer_if_exactly_once_is_expected(
 }
 
 #[test]
-fn the_crash_test_refuses_to_run_if_leftover_application_output_could_hide_a_loss() {
+fn the_crash_test_refuses_to_run_if_the_application_output_already_has_records() {
     let (code, error) = crash_test(
         &User::new(),
         &["--feed=a", "--expect=a -> exec:seq 9999"],

@@ -218,7 +218,7 @@ async fn clients_of_an_isolated_node_fail_over_to_the_majority() {
 }
 
 #[tokio::test]
-async fn a_topic_is_created_while_a_node_is_paused() {
+async fn creating_a_topic_succeeds_while_a_follower_node_is_paused() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let leader = cluster
         .status()
@@ -271,7 +271,7 @@ async fn cli_commands_report_a_leaderless_partition_by_name() {
 }
 
 #[tokio::test]
-async fn an_isolated_sole_replica_rejects_produce_requests() {
+async fn an_isolated_node_rejects_produce_requests_even_with_replication_factor_one() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster
         .run("topic create orders --partitions 1 --replication-factor 1")

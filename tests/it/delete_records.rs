@@ -156,7 +156,7 @@ async fn retention_deletes_expired_records_even_if_the_first_segment_is_not_full
 }
 
 #[tokio::test]
-async fn retention_deletes_old_compacted_records_while_new_ones_arrive() {
+async fn retention_advances_the_log_start_of_a_compact_delete_topic_under_continuous_writes() {
     let cluster =
         Cluster::up_with(Data::Ephemeral, &["log.retention.check.interval.ms=1000"]).await;
     let configs = [

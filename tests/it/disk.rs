@@ -27,7 +27,7 @@ async fn status_of(cluster: &Cluster, node: NodeId) -> NodeStatus {
 /// The leader's disk quota is used up under load. Other nodes become leaders, and the node takes no
 /// records until the quota is removed.
 #[tokio::test]
-async fn a_node_with_a_full_disk_keeps_running_and_recovers() {
+async fn a_node_survives_a_full_disk_and_rejoins_the_isr_once_space_is_free() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     let full = cluster.leader("orders", 0).await;

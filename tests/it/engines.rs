@@ -115,7 +115,7 @@ async fn killing_the_supervisor_also_ends_external_brokers_and_their_child_proce
 }
 
 #[tokio::test]
-async fn a_restarted_cluster_keeps_the_same_broker_implementation() {
+async fn a_stopped_cluster_restarts_only_with_the_engine_it_was_created_with() {
     let user = User::new();
     user.up(&["--engine", &user.file("e.toml", FORKING), "--wait", "none"]);
     written(&user, 1, "child").await;
@@ -178,7 +178,7 @@ fn a_startup_failure_of_an_external_broker_is_reported_with_its_cause() {
 }
 
 #[test]
-fn the_up_command_enforces_the_node_limit_configured_for_an_external_broker() {
+fn the_up_command_rejects_more_nodes_than_the_engine_file_allows() {
     let user = User::new();
     let text = "name = 'one'\nmax_nodes = 1\nopen_ports = ['admin']\ncommand = ['sh', '-c', 'sleep 120 # {admin}']";
     let up = [

@@ -184,7 +184,7 @@ fn the_run_command_passes_its_stdin_to_the_child_process() {
 }
 
 #[test]
-fn a_cluster_under_nohup_survives_a_hangup() {
+fn a_cluster_started_with_nohup_keeps_running_after_sighup() {
     let user = User::new();
     let script = format!("exec nohup chronik-dev up --nodes 1 --port-base {}", base());
     let mut up = Foreground::spawn(user.shell(&script));
@@ -249,7 +249,7 @@ fn the_run_command_fails_if_tmpdir_is_not_valid_utf_8() {
 }
 
 #[test]
-fn the_users_program_is_terminated_if_the_run_command_is_killed_immediately() {
+fn killing_the_run_command_terminates_a_user_program_that_has_just_started() {
     let user = User::new();
     let script = "echo $$; kill -s KILL $PPID; exec sleep 100";
     for _ in 0..10 {
@@ -273,7 +273,7 @@ fn the_run_command_shuts_down_its_cluster_even_if_the_supervisor_got_sigstop() {
 /// GNU `env` changes the signals.
 #[cfg(target_os = "linux")]
 #[test]
-fn blocked_and_ignored_signals_of_the_parent_are_not_inherited() {
+fn the_run_command_resets_signals_that_its_parent_blocked_or_ignored() {
     let user = User::new();
     let run = "chronik-dev run --nodes 1 -- perl -e 'kill TERM => $$'";
     let mut shell = user.shell(&format!(

@@ -72,7 +72,7 @@ async fn records_are_stored_exactly_once_across_partition_leader_kills() {
 }
 
 #[tokio::test]
-async fn a_killed_leader_rejoins_under_load() {
+async fn killing_and_restarting_a_partition_leader_under_load_loses_no_acked_record() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders
@@ -86,7 +86,7 @@ async fn a_killed_leader_rejoins_under_load() {
 }
 
 #[tokio::test]
-async fn a_stopping_leader_transfers_leadership_first() {
+async fn a_gracefully_stopped_leader_transfers_leadership_before_it_exits() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     for round in 0..STOPS {
@@ -112,7 +112,7 @@ async fn a_stopping_leader_transfers_leadership_first() {
 }
 
 #[tokio::test]
-async fn a_resumed_former_leader_sends_no_stale_acks() {
+async fn no_acked_record_is_lost_when_a_paused_leader_resumes_after_a_failover() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let orders = Loaded::create(&cluster, "orders", 1).await;
     // The patient producers still wait for the paused leader when it resumes.
@@ -162,7 +162,7 @@ async fn a_new_leader_answers_a_producer_sequence_gap_with_a_retriable_error() {
 /// A replaced leader lacks the producer's newest batches. If it returned the final error for a gap,
 /// the producer would start again with a new id, and send again what is in the log.
 #[tokio::test]
-async fn a_deposed_partition_leader_returns_not_leader_after_a_pause() {
+async fn a_leader_replaced_while_its_process_was_frozen_rejects_produce_with_not_leader() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let put = async |node: NodeId, sequence: i32| {
@@ -185,7 +185,7 @@ async fn a_deposed_partition_leader_returns_not_leader_after_a_pause() {
 /// A leader is replaced while it is paused, and its link to the new leader is cut. After it
 /// resumes, the third node sends it the new leader.
 #[tokio::test]
-async fn a_deposed_leader_learns_the_new_leader_from_a_third_node() {
+async fn an_old_partition_leader_steps_down_even_if_its_link_to_one_follower_is_cut() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let old = cluster.leader("orders", 0).await;
@@ -212,7 +212,7 @@ async fn a_deposed_leader_learns_the_new_leader_from_a_third_node() {
 
 #[tokio::test]
 #[ignore = "hundreds of partitions slow down other tests; .ci/full runs it alone"]
-async fn a_restarted_follower_learns_what_is_committed_in_idle_partitions() {
+async fn a_restarted_follower_catches_up_to_the_high_watermark_of_idle_partitions() {
     // So many that the node opens the last ones after their leaders' first heartbeats.
     const COUNT: u32 = 500;
     let cluster = Cluster::up(Data::Kept).await;

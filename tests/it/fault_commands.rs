@@ -75,7 +75,7 @@ fn a_custom_kill_command_is_rejected_without_a_start_command() {
 }
 
 #[tokio::test]
-async fn the_custom_start_command_restores_a_node_after_the_scenario_process_is_killed() {
+async fn a_node_killed_by_a_custom_command_is_restarted_even_if_the_scenario_process_dies() {
     let user = User::new();
     let words = scenario(
         &user,

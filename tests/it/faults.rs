@@ -69,7 +69,7 @@ async fn every_kind_of_timed_fault_ends_when_its_duration_expires() {
 }
 
 #[test]
-fn the_number_of_network_faults_is_limited() {
+fn a_new_network_fault_is_rejected_if_64_are_already_active() {
     let user = User::new();
     user.up(&["--nodes", "2"]);
     for _ in 0..64 {

@@ -100,7 +100,7 @@ async fn hurt_nobody(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn invalid_traffic_on_the_kafka_port_is_rejected() {
+async fn invalid_traffic_on_the_kafka_port_causes_no_errors_for_other_clients() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let orders = Loaded::create(&cluster, "orders", 3).await;
     let mut orders = orders.by(&HEALTHY);
@@ -134,7 +134,7 @@ async fn invalid_traffic_on_the_kafka_port_is_rejected() {
 }
 
 #[tokio::test]
-async fn invalid_traffic_on_the_peer_port_is_rejected() {
+async fn a_node_closes_connections_that_send_garbage_to_its_raft_port() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let orders = Loaded::create(&cluster, "orders", 3).await;
     let mut orders = orders.by(&HEALTHY);
@@ -159,7 +159,7 @@ async fn invalid_traffic_on_the_peer_port_is_rejected() {
 }
 
 #[tokio::test]
-async fn metrics_are_served_only_to_localhost() {
+async fn the_metrics_port_returns_403_for_a_non_local_host_or_origin_header() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let get = |path: &str, headers: &str| {
         format!("GET {path} HTTP/1.1\r\n{headers}Connection: close\r\n\r\n").into_bytes()
@@ -209,7 +209,7 @@ async fn metrics_are_served_only_to_localhost() {
 }
 
 #[tokio::test]
-async fn compressed_and_plain_batches_of_a_connection_keep_their_order() {
+async fn compressed_and_uncompressed_batches_on_one_connection_are_stored_in_send_order() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("mixed", 1).await;
     let leader = cluster.kafka(cluster.leader("mixed", 0).await);

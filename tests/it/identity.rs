@@ -114,7 +114,7 @@ fn a_stopped_cluster_keeps_its_records_when_restarted_on_other_ports() {
 }
 
 #[test]
-fn commands_find_a_running_cluster_without_the_runtime_directory() {
+fn commands_find_a_running_cluster_if_xdg_runtime_dir_is_unset_or_deleted() {
     let user = User::new();
     let status = user.up(&["--nodes", "1"]);
     let mut elsewhere = user.command(&["status"]);
@@ -173,7 +173,7 @@ fn wiping_a_cluster_keeps_unrelated_files_in_its_data_directory() {
 }
 
 #[tokio::test]
-async fn a_running_cluster_recreates_a_deleted_directory_marker_file() {
+async fn a_running_cluster_recreates_its_dot_chronik_dev_file_if_the_file_is_deleted() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     let marker = user.cluster().join(".chronik-dev");
@@ -198,7 +198,7 @@ fn commands_on_a_copied_cluster_directory_do_not_affect_the_original_cluster() {
 }
 
 #[test]
-fn a_stale_cluster_name_does_not_resolve_to_another_users_cluster() {
+fn cli_commands_do_not_reach_another_users_cluster_in_a_reused_data_directory() {
     let (user, other) = (User::new(), User::new());
     let dir = user.path("chosen").display().to_string();
     user.up(&["--nodes", "1", "--data-dir", &dir]);
@@ -266,7 +266,7 @@ fn a_cluster_starts_from_a_restored_backup_of_the_data_directory() {
 }
 
 #[test]
-fn topic_delete_does_not_fall_back_to_another_running_cluster() {
+fn topic_delete_fails_if_the_default_cluster_is_missing_even_if_another_is_running() {
     let user = User::new();
     user.up(&["--nodes", "1", "--cluster", "other"]);
     user.ok(&["topic", "create", "orders"]);
@@ -274,7 +274,7 @@ fn topic_delete_does_not_fall_back_to_another_running_cluster() {
 }
 
 #[test]
-fn a_macos_finder_file_does_not_block_a_new_cluster() {
+fn up_starts_a_new_cluster_in_a_directory_that_contains_only_a_ds_store_file() {
     let user = User::new();
     std::fs::create_dir_all(user.cluster()).unwrap();
     std::fs::write(user.cluster().join(".DS_Store"), "").unwrap();

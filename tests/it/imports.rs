@@ -232,7 +232,7 @@ fn every_top_level_module_is_assigned_to_an_architecture_layer() {
 }
 
 #[test]
-fn forbidden_imports_are_reported() {
+fn the_import_check_reports_imports_that_violate_the_layer_order() {
     let caught = |file: &str, source: &str| {
         let module = file.split('/').next().unwrap();
         let found = imports(source);

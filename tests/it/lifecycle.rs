@@ -22,7 +22,7 @@ fn sigkill(pid: &Value) {
 }
 
 #[test]
-fn a_cluster_survives_a_leader_kill() {
+fn killing_the_leader_leaves_the_cluster_degraded_until_that_node_is_restarted() {
     let user = User::new();
     let up = user.up(&[]);
     assert_eq!(up["state"], "ready");
@@ -55,7 +55,7 @@ fn a_cluster_survives_a_leader_kill() {
 }
 
 #[tokio::test]
-async fn a_timed_pause_fault_expires_after_the_paused_node_is_killed() {
+async fn a_timed_pause_fault_still_expires_if_the_paused_node_is_killed() {
     let user = User::new();
     let up = user.up(&[]);
     user.ok(&["pause", "2", "--for", "1s"]);
@@ -122,7 +122,7 @@ fn killing_a_foreground_up_command_also_terminates_the_nodes() {
 }
 
 #[test]
-fn a_manually_started_node_joins_the_cluster() {
+fn a_node_started_outside_the_supervisor_joins_the_cluster() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["stop", "2"]);
@@ -237,7 +237,7 @@ fn the_error_for_a_port_in_use_names_the_process_that_listens_on_it() {
 }
 
 #[test]
-fn a_failed_start_reports_its_cause_and_leaves_no_process() {
+fn the_up_command_names_a_node_that_fails_to_start_and_leaves_no_node_running() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["down"]);
@@ -252,7 +252,7 @@ fn a_failed_start_reports_its_cause_and_leaves_no_process() {
 }
 
 #[test]
-fn a_startup_timeout_reports_the_unmet_condition() {
+fn the_up_command_reports_what_a_node_was_waiting_for_if_startup_times_out() {
     let user = User::new();
     let (code, late) = user.json(&["up", "--port-base", &base(), "--timeout", "1ms"]);
     assert_eq!(code, 3, "{late}");

@@ -61,12 +61,12 @@ async fn one_edge(a: NodeId, b: NodeId) {
 }
 
 #[tokio::test]
-async fn cutting_the_link_between_nodes_1_and_2_moves_each_raft_leader_at_most_once() {
+async fn cutting_the_link_between_nodes_1_and_2_changes_each_raft_leader_at_most_once() {
     Box::pin(one_edge(NodeId(1), NodeId(2))).await;
 }
 
 #[tokio::test]
-async fn cutting_the_link_between_nodes_1_and_3_changes_each_leader_at_most_once() {
+async fn cutting_the_link_between_nodes_1_and_3_changes_each_raft_leader_at_most_once() {
     Box::pin(one_edge(NodeId(1), NodeId(3))).await;
 }
 
@@ -101,7 +101,7 @@ async fn a_follower_behind_a_slow_link_stays_in_sync() {
 }
 
 #[tokio::test]
-async fn an_isolated_leader_acks_nothing_while_the_majority_serves() {
+async fn an_isolated_leader_acks_no_records_while_the_other_nodes_resume_acking() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let recorder = orders.recorder();

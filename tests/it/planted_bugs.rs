@@ -205,7 +205,7 @@ fn a_scenario_still_injects_its_fault_after_an_earlier_check_has_failed() {
 }
 
 #[test]
-fn the_test_cases_cover_every_planted_bug_and_every_scenario() {
+fn the_planted_bug_test_table_lists_every_bug_and_every_scenario() {
     let bugs: BTreeSet<String> = TABLE.iter().map(|row| row.0.to_owned()).collect();
     assert_eq!(bugs, BTreeSet::from_iter(Bug::names()));
     let scenarios: BTreeSet<String> = TABLE.iter().map(|row| row.1.to_owned()).collect();

@@ -46,7 +46,7 @@ async fn the_error_for_a_port_in_use_names_its_purpose_and_the_pid_that_holds_it
 
 #[cfg(not(feature = "planted-bugs"))]
 #[tokio::test]
-async fn a_release_build_rejects_planted_bugs() {
+async fn a_release_build_rejects_the_setting_that_enables_a_planted_bug() {
     let user = User::new();
     let words = ["up", "-d", "--ephemeral", "--set", "bug=ack-at-append"];
     let ran = user.call(&words).await;
@@ -56,7 +56,7 @@ async fn a_release_build_rejects_planted_bugs() {
 }
 
 #[tokio::test]
-async fn starting_or_wiping_a_cluster_does_not_modify_an_unrelated_directory() {
+async fn a_data_dir_with_unrelated_files_is_rejected_by_up_and_kept_by_wipe() {
     let user = User::new();
     let dir = user.path("precious");
     std::fs::create_dir(&dir).expect("a directory can be made");

@@ -161,7 +161,7 @@ fn a_node_stays_ready_when_traffic_to_its_peers_is_delayed_by_400_ms() {
 }
 
 #[test]
-fn a_scenario_does_not_begin_while_a_link_is_cut() {
+fn a_scenario_refuses_to_start_on_a_cluster_with_a_cut_network_link() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["net", "cut", "1..2"]);

@@ -179,7 +179,7 @@ async fn a_reassignment_to_a_node_that_is_down_can_be_canceled() {
 }
 
 #[tokio::test]
-async fn a_reassigned_partition_accepts_records_after_losing_its_only_disk() {
+async fn a_partition_reassigned_to_one_node_accepts_records_after_that_node_loses_its_disk() {
     let two = NODES[1];
     let cluster = moved_to(&[two]).await;
     let data = cluster.node(two).await.data_dir;
@@ -239,7 +239,7 @@ async fn a_sole_replica_recovers_from_log_corruption_after_a_reassignment() {
 }
 
 #[tokio::test]
-async fn offset_commits_succeed_after_the_offsets_partition_moves_away_and_back() {
+async fn offset_commits_succeed_after_consumer_offsets_moves_to_another_node_and_back() {
     const OFFSETS: &str = "__consumer_offsets";
     let cluster = Cluster::up_with(Data::Ephemeral, &["offsets.topic.num.partitions=1"]).await;
     cluster.create_topic(ORDERS.0, 1).await;

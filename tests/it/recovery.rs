@@ -146,7 +146,7 @@ fn losing_a_majority_of_disks_blocks_startup_until_the_user_accepts_the_data_los
 }
 
 #[test]
-fn a_node_whose_data_is_discarded_catches_up_again() {
+fn all_records_stay_readable_after_repair_discards_the_data_of_a_damaged_node() {
     let user = User::new();
     let up = user.up(&["--nodes", "2"]);
     let data = PathBuf::from(up["nodes"][0]["data_dir"].as_str().unwrap());

@@ -10,7 +10,7 @@ use crate::{consume, produce};
 const PARTITIONS: u32 = 3;
 
 #[tokio::test]
-async fn a_topic_with_two_replicas_survives_the_loss_of_each_node() {
+async fn a_topic_with_two_replicas_keeps_all_acked_records_when_each_node_is_killed_in_turn() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let topic = NewTopic {
         name: "pairs".to_owned(),
@@ -54,7 +54,7 @@ async fn a_topic_with_two_replicas_survives_the_loss_of_each_node() {
 }
 
 #[tokio::test]
-async fn partitions_return_to_their_preferred_leaders() {
+async fn a_preferred_leader_leads_its_partitions_again_after_a_kill_and_restart() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", PARTITIONS).await;
     let killed = cluster.leader("orders", 0).await;

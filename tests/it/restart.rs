@@ -167,7 +167,7 @@ async fn stopping_and_restarting_the_whole_cluster_loses_no_record() {
 }
 
 #[tokio::test]
-async fn two_of_three_nodes_start_without_the_third() {
+async fn any_two_of_three_killed_nodes_can_restart_and_accept_records_without_the_third() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     orders.for_a_moment().await;

@@ -78,7 +78,7 @@ fn the_startup_and_failover_scenarios_run_without_losing_acked_records() {
 
 #[test]
 #[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn scenarios_also_work_on_five_nodes() {
+fn node_failure_and_network_partition_scenarios_find_no_violation_on_five_nodes() {
     let user = User::new();
     let names = ["node-failure-recovery", "network-partition", "quorum-loss"];
     let ran = lawful(&user, &[&names[..], &["--nodes", "5"]].concat());
@@ -158,7 +158,7 @@ fn the_failover_scenario_fails_if_producers_stall_after_the_node_restarts() {
 }
 
 #[test]
-fn ctrl_c_stops_a_scenario_cleanly() {
+fn ctrl_c_during_a_scenario_removes_the_cluster_and_exits_with_code_130() {
     let user = User::new();
     let mut running = user.spawn(&["scenario", "pause-leader", "--json"]);
     let sleeping = |line: &std::io::Result<String>| line.as_ref().unwrap().contains("paused");
@@ -279,7 +279,7 @@ fn nodes_of(user: &User) -> Vec<i32> {
 }
 
 #[test]
-fn invalid_scenario_arguments_are_rejected() {
+fn the_scenario_command_exits_with_an_error_code_on_invalid_arguments() {
     let user = User::new();
     let code = |words: &[&str]| user.run(&[&["scenario"], words].concat()).status.code();
     assert_eq!(code(&[]), Some(2));

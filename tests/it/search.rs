@@ -421,7 +421,7 @@ async fn refused(addr: SocketAddr) {
 
 /// Aggregations that need too much memory are rejected, and do not delay records.
 #[tokio::test]
-async fn oversized_aggregations_are_rejected_while_produce_continues() {
+async fn aggregations_with_too_many_buckets_are_rejected_without_blocking_producers() {
     let cluster = orders().await;
     let addr = cluster.search(NODES[0]);
     all_found(addr).await;

@@ -77,7 +77,7 @@ async fn a_node_cut_off_from_the_metadata_leader_does_not_ack_writes_to_a_delete
 }
 
 #[tokio::test]
-async fn a_node_with_stale_metadata_rejects_produce_to_a_topic_confirmed_as_deleted() {
+async fn a_node_with_stale_metadata_does_not_ack_a_produce_to_a_deleted_topic() {
     let stale = StaleNode::after("cut").await;
     stale.delete_within(Duration::ZERO).await;
     assert_eq!(stale.delete_within(SOON).await, UNKNOWN_TOPIC);

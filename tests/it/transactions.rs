@@ -279,7 +279,7 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
 }
 
 #[tokio::test]
-async fn a_transaction_commits_on_a_new_topic_while_one_link_is_cut() {
+async fn a_transaction_on_a_new_topic_commits_while_the_coordinator_is_cut_off_from_one_node() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut producer = Producer::start(&cluster).await;
     let coordinator = coordinator(&cluster).await;
@@ -342,7 +342,7 @@ async fn transactions_are_atomic_across_aborts_fencing_coordinator_failover_and_
 }
 
 #[tokio::test]
-async fn an_open_transaction_on_deleted_partitions_does_not_block_the_next_producer() {
+async fn a_transactional_id_can_be_reused_after_the_topic_of_its_open_transaction_is_deleted() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     Producer::start(&cluster).await.write("open").await.unwrap();
@@ -446,7 +446,7 @@ async fn an_open_transaction_is_aborted_if_the_coordinator_log_is_damaged() {
 }
 
 #[tokio::test]
-async fn a_transaction_does_not_commit_after_one_of_its_partitions_has_lost_records() {
+async fn committing_a_transaction_fails_after_disk_damage_to_one_of_its_partitions() {
     let cluster = Cluster::up(Data::Kept).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     keep_one_replica(&cluster, TOPIC).await;

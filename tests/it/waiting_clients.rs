@@ -104,7 +104,7 @@ async fn a_relay_limits_a_fetch_response_to_one_mebibyte_of_records() {
 }
 
 #[tokio::test]
-async fn waiting_fetches_do_not_shrink_the_response_of_another_consumer() {
+async fn a_fetch_gets_all_records_at_once_while_many_other_consumers_are_long_polling() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let leader = filled(&cluster).await;
     let at_the_end = [Duration::ZERO, Duration::from_mins(5)].map(|wait| everything(wait, RECORDS));

@@ -109,7 +109,7 @@ fn the_progress_check_fails_if_acks_stop_for_eight_seconds_after_a_restart() {
 }
 
 #[test]
-fn a_consumer_or_group_that_skips_the_first_records_is_a_violation() {
+fn the_progress_check_fails_if_a_consumer_or_group_never_reads_the_earliest_records() {
     for is_group in [false, true] {
         fails("leader-failover", Invariant::Progress, |history| {
             let fault = fault(history);
@@ -160,7 +160,7 @@ fn the_checker_fails_if_a_rejected_offset_commit_takes_effect() {
 }
 
 #[test]
-fn two_leaders_in_one_epoch_are_a_violation() {
+fn the_verdict_is_fail_if_a_partition_has_two_leaders_in_one_epoch() {
     fails(
         "network-partition",
         Invariant::OneLeaderPerEpoch,
@@ -223,7 +223,7 @@ fn withhold(history: &mut History, is_withheld: impl Fn(ValueId) -> bool) {
 }
 
 #[test]
-fn consuming_part_of_a_transaction_is_a_violation() {
+fn the_order_check_fails_if_a_consumer_misses_part_of_a_committed_transaction() {
     fails("transactions", Invariant::Order, |history| {
         let (_, batch) = transaction(history, &TransactionOutcome::Committed);
         withhold(history, |value| batch.iter().any(|(_, own)| *own == value));
@@ -260,7 +260,7 @@ fn the_checker_reports_a_read_committed_consumer_whose_offsets_move_backward() {
 }
 
 #[test]
-fn the_read_committed_check_fails_if_records_are_visible_after_an_unconfirmed_abort() {
+fn the_checker_detects_reads_of_aborted_records_even_if_the_abort_response_was_lost() {
     fails("transactions", Invariant::ReadCommitted, |history| {
         let (place, batch) = transaction(history, &TransactionOutcome::Aborted);
         history.transactions[place].outcome = TransactionOutcome::Unknown { why: String::new() };
@@ -269,7 +269,7 @@ fn the_read_committed_check_fails_if_records_are_visible_after_an_unconfirmed_ab
 }
 
 #[test]
-fn a_missing_final_offset_fetch_makes_the_verdict_inconclusive() {
+fn the_verdict_is_inconclusive_if_a_group_offset_is_not_read_after_the_faults_end() {
     is_inconclusive("leader-failover", "the committed offset of", |history| {
         let healed = history.healed.unwrap();
         history
@@ -279,7 +279,7 @@ fn a_missing_final_offset_fetch_makes_the_verdict_inconclusive() {
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_the_history_lacks_a_required_check() {
+fn the_verdict_is_inconclusive_if_the_history_lacks_the_result_of_a_scenario_assertion() {
     for scenario in ["clean-startup", "leader-failover", "metadata-persistence"] {
         is_inconclusive(scenario, "expectations", |history| {
             drop(history.expectations.pop());
@@ -288,7 +288,7 @@ fn the_verdict_is_inconclusive_if_the_history_lacks_a_required_check() {
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_one_node_was_not_searched_at_the_end_of_the_run() {
+fn the_verdict_is_inconclusive_if_the_final_search_queries_skip_a_node() {
     is_inconclusive("search-after-failover", "did not search all", |history| {
         history
             .searches

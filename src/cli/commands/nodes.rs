@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_is_reported_in_one_line() {
+    fn the_kill_command_prints_the_killed_node_and_the_leader_change_on_one_line() {
         let acted = ActionResult {
             faults: Vec::new(),
             nodes: vec![crate::model::NodeId(1)],

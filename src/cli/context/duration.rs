@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn converting_to_milliseconds_keeps_the_fraction() {
+    fn a_duration_converts_to_fractional_milliseconds_without_rounding() {
         assert!((millis(Duration::from_micros(1500)) - 1.5).abs() < 1e-9);
     }
 

@@ -67,7 +67,7 @@ fn described() -> MetadataResponse {
 }
 
 #[tokio::test]
-async fn a_metadata_response_converts_to_a_cluster_view() {
+async fn the_admin_client_reads_controller_brokers_and_partitions_from_a_metadata_response() {
     let (listener, addr) = listen().await;
     let serving = serve(listener, |request| {
         let RequestKind::Metadata(asked) = request else {
@@ -92,7 +92,7 @@ async fn a_metadata_response_converts_to_a_cluster_view() {
 }
 
 #[tokio::test]
-async fn a_broker_error_is_returned_with_its_message() {
+async fn a_rejected_topic_creation_returns_the_brokers_error_code_and_message() {
     let (listener, addr) = listen().await;
     let serving = serve(listener, |request| {
         let RequestKind::CreateTopics(asked) = request else {

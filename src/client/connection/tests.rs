@@ -71,7 +71,7 @@ async fn pipelined_requests_each_get_their_own_response() {
 }
 
 #[tokio::test]
-async fn a_wrong_correlation_id_closes_the_connection() {
+async fn a_response_with_a_wrong_correlation_id_fails_all_requests_on_the_connection() {
     let (client, mut broker) = pair().await;
     let first = client.send(ask()).await.unwrap();
     let second = client.send(ask()).await.unwrap();
@@ -120,7 +120,7 @@ async fn a_closed_connection_fails_all_pending_requests() {
 }
 
 #[tokio::test]
-async fn a_late_response_does_not_affect_the_next_request() {
+async fn a_late_response_to_a_timed_out_request_is_not_returned_for_the_next_request() {
     let (client, mut broker) = pair().await;
     let late = client.call(ask(), Duration::from_millis(20)).await;
     assert!(matches!(late, Err(ClientError::Timeout { .. })));
@@ -165,7 +165,7 @@ async fn the_client_reports_an_undecodable_response_body_as_a_malformed_response
 }
 
 #[tokio::test]
-async fn a_port_without_a_listener_is_a_connect_error() {
+async fn connecting_to_a_port_without_a_listener_fails_with_connection_refused() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     drop(listener);
@@ -230,7 +230,7 @@ async fn eof_in_the_middle_of_a_response_is_reported_as_a_closed_connection() {
 }
 
 #[tokio::test]
-async fn offset_fetch_omits_require_stable_for_an_old_broker() {
+async fn the_client_omits_require_stable_if_the_broker_only_supports_offset_fetch_v6() {
     let (mut client, mut broker) = pair().await;
     client.highest.insert(ApiKey::OffsetFetch as i16, 6);
     let fetch = crate::client::group::offsets::fetch_request("g", "t", &[0]);
@@ -246,7 +246,7 @@ impl ResponseObserver for NoObservation {
 }
 
 #[tokio::test]
-async fn a_connection_with_an_observer_rejects_apis_that_the_broker_does_not_advertise() {
+async fn a_protocol_checking_client_refuses_to_call_an_api_the_broker_does_not_advertise() {
     let (mut client, _broker) = pair().await;
     client.observer = Some(Arc::new(NoObservation));
     let refused = client.try_send(DeleteTopicsRequest::default()).unwrap_err();

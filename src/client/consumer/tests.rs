@@ -74,7 +74,7 @@ async fn the_consumer_can_start_in_the_middle_of_a_batch() {
 }
 
 #[tokio::test]
-async fn the_consumer_continues_after_a_leader_change() {
+async fn the_consumer_reads_all_records_from_the_new_leader_after_the_old_one_is_killed() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 1);
     write(&cluster, 0, 5).await;
@@ -124,7 +124,7 @@ async fn opening_a_consumer_times_out_if_a_partition_leader_stays_down() {
 }
 
 #[tokio::test]
-async fn a_non_retriable_error_is_not_retried() {
+async fn the_consumer_does_not_retry_an_offset_lookup_after_an_authorization_error() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     // TOPIC_AUTHORIZATION_FAILED for the first request, then no error.
@@ -135,7 +135,7 @@ async fn a_non_retriable_error_is_not_retried() {
 }
 
 #[tokio::test]
-async fn an_unreadable_partition_fails_the_consumer_after_the_timeout() {
+async fn the_consumer_gives_up_with_an_error_if_the_partition_leader_stays_down() {
     let mut cluster = FakeCluster::start(2).await;
     cluster.topic("t", 1);
     write(&cluster, 0, 5).await;

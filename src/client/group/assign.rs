@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn subscriptions_and_assignments_round_trip() {
+    fn group_subscriptions_and_partition_assignments_are_unchanged_by_encoding_and_decoding() {
         assert_eq!(subscribed(subscription("t")), Ok(vec!["t".to_owned()]));
         let share =
             MemberAssignment::from([("t".to_owned(), vec![0, 2]), ("u".to_owned(), vec![1])]);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn decoding_rejects_a_length_prefix_that_does_not_fit_the_message() {
+    fn decoding_a_subscription_or_member_assignment_rejects_an_invalid_length_prefix() {
         let lying = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
         assert_eq!(
             subscribed(lying.clone()),

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offset_fetch_and_commit_results_are_read_only_from_the_requested_topic() {
+    fn the_client_ignores_other_topics_in_offset_fetch_and_offset_commit_responses() {
         let topic = OffsetFetchResponseTopic::default().with_name(topic_name("a"));
         let fetched = OffsetFetchResponse::default().with_topics(vec![topic]);
         assert!(committed(&fetched, "a").is_ok() && committed(&fetched, "b").is_err());

@@ -180,7 +180,7 @@ async fn a_batch_retried_after_the_broker_appended_it_keeps_its_original_offset(
 }
 
 #[tokio::test]
-async fn batches_after_a_failed_batch_stay_in_order() {
+async fn the_producer_keeps_records_in_order_when_it_retries_a_rejected_batch() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
@@ -198,7 +198,7 @@ async fn batches_after_a_failed_batch_stay_in_order() {
 }
 
 #[tokio::test]
-async fn a_killed_leader_causes_retries_but_no_record_loss() {
+async fn the_producer_retries_and_loses_no_record_when_the_partition_leader_is_killed() {
     let mut cluster = FakeCluster::start(3).await;
     cluster.topic("t", 3);
     let mut producer = open(&cluster, |_| ()).await;
@@ -258,7 +258,7 @@ async fn the_producer_switches_from_an_unresponsive_leader_to_the_new_one() {
 }
 
 #[tokio::test]
-async fn without_retries_each_batch_is_sent_once() {
+async fn the_producer_gives_up_on_a_rejected_batch_if_retries_are_disabled() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.give_up_after = Duration::ZERO).await;
@@ -295,7 +295,7 @@ async fn the_producer_reports_out_of_order_sequence_if_the_broker_loses_its_prod
 }
 
 #[tokio::test]
-async fn records_for_a_leaderless_partition_expire() {
+async fn the_producer_gives_up_on_records_for_a_partition_that_has_no_leader() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     cluster.move_leader("t", 0, -1);
@@ -317,7 +317,7 @@ async fn records_for_a_leaderless_partition_expire() {
 }
 
 #[tokio::test]
-async fn unacked_bytes_are_bounded() {
+async fn the_producer_rejects_a_record_that_would_exceed_its_limit_on_unacked_bytes() {
     let cluster = FakeCluster::start(1).await;
     cluster.topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_unacked = 100).await;
@@ -335,7 +335,7 @@ async fn unacked_bytes_are_bounded() {
 }
 
 #[tokio::test]
-async fn an_unknown_topic_is_an_error() {
+async fn opening_a_producer_for_an_unknown_topic_fails() {
     let cluster = FakeCluster::start(1).await;
     let settings = ProducerSettings::new(cluster.addrs(), "nope");
     let opened = Producer::open(settings, SOON).await;
@@ -359,7 +359,7 @@ async fn a_producer_reports_why_it_could_not_get_a_producer_id() {
 }
 
 #[tokio::test]
-async fn an_oversized_batch_is_split_until_it_fits() {
+async fn the_producer_splits_and_resends_a_batch_that_the_broker_rejects_as_too_large() {
     for idempotence in [Idempotence::On, Idempotence::Off] {
         let cluster = FakeCluster::start(1).await;
         cluster.topic("t", 1);

@@ -31,7 +31,7 @@ fn config_names_are_unique_and_every_broker_synonym_exists() {
 }
 
 #[test]
-fn every_setting_can_be_read_as_a_broker_config() {
+fn each_cluster_setting_becomes_the_default_of_the_broker_config_with_the_same_name() {
     let settings = Settings::parse([
         "auto.create.topics.enable=false",
         "default.replication.factor=2",
@@ -91,7 +91,7 @@ fn the_error_for_an_invalid_value_states_the_allowed_values() {
 }
 
 #[test]
-fn config_values_are_listed_from_the_most_to_the_least_specific_source() {
+fn a_topic_config_value_is_listed_before_the_dynamic_and_static_broker_values() {
     let settings = Settings::parse(["log.retention.ms=5"]).unwrap();
     let topic = BTreeMap::from([("retention.ms".to_owned(), "1".to_owned())]);
     let dynamic = BTreeMap::from([("log.retention.ms".to_owned(), "3".to_owned())]);

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_waits_to_append_until_the_previous_request_has_queued_its_records() {
+    fn a_produce_request_cannot_append_before_an_earlier_one_on_the_same_connection() {
         let mut order = AppendOrder::default();
         let (first, mut second) = (order.next_turn(), order.next_turn().boxed());
         assert!((&mut second).now_or_never().is_none());

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_are_read_back_unchanged() {
+    async fn the_frame_buffer_splits_a_byte_stream_into_the_frames_that_were_sent() {
         let large = vec![7; 300_000];
         let input = framed(&[b"one", b"", &large, b"two"]);
         let found = frames(&input, 1 << 20).await.unwrap();
@@ -154,14 +154,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_incomplete_frame_is_not_returned() {
+    async fn reading_a_stream_that_ends_mid_frame_returns_only_the_complete_frames() {
         let input = framed(&[b"one", b"two"]);
         let found = frames(&input[..input.len() - 1], 100).await.unwrap();
         assert_eq!(found, [b"one".as_slice()]);
     }
 
     #[tokio::test]
-    async fn the_frame_buffer_does_not_allocate_based_on_a_frames_length_prefix() {
+    async fn a_large_length_prefix_alone_does_not_grow_the_frame_buffer() {
         let mut buffer = FrameBuffer::new(100 << 20);
         let mut input: &[u8] = &(100u32 << 20).to_be_bytes();
         buffer.fill(&mut input).await.unwrap();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_frame_size_error_names_the_protocol_of_a_tls_or_http_client() {
+    async fn tls_or_http_traffic_on_the_kafka_port_causes_an_error_that_names_the_protocol() {
         let tls = frames(&[0x16, 0x03, 0x01, 0x02], 65536).await.unwrap_err();
         assert!(tls.to_string().contains("TLS"), "{tls}");
         let http = frames(b"GET / HTTP/1.1\r\n", 65536).await.unwrap_err();

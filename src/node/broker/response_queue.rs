@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn responses_are_written_in_order() {
+    async fn responses_are_written_in_the_order_in_which_they_were_queued() {
         let mut queue = ResponseQueue::default();
         let mut expected = Vec::new();
         for number in 0..100u8 {

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_placer_assigns_leaders_round_robin_and_followers_to_the_next_nodes() {
+    fn replica_placement_assigns_leaders_round_robin_and_followers_to_the_next_nodes() {
         let mut three = placer(&[1, 2, 3], &[1, 2, 3]);
         let expected = [ids(&[1, 2, 3]), ids(&[2, 3, 1]), ids(&[3, 1, 2])];
         assert_eq!(placed(&mut three, 3, 3), expected);
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_partition_with_two_replicas_gets_an_extra_voter() {
+    fn only_a_partition_with_two_replicas_gets_an_additional_node_as_a_raft_voter() {
         let (four, live) = (ids(&[1, 2, 3, 4]), ids(&[1, 2, 4]));
         let extra = |replicas: &[u64]| extra_voter(&four, &live, &ids(replicas));
         assert_eq!(extra(&[1, 2]), Some(NodeId(4)));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_with_the_fewest_leaderships_gets_the_first_replica() {
+    fn the_first_replica_of_a_new_partition_goes_to_the_node_with_the_fewest_leaderships() {
         let mut three = placer(&[1, 2, 3], &[1, 2, 3]);
         three.led = BTreeMap::from([(NodeId(1), 2), (NodeId(2), 1)]);
         let firsts: Vec<NodeId> = (0..4).map(|_| three.next(1)[0]).collect();

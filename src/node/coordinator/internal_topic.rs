@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_hash_maps_to_a_valid_partition() {
+    fn known_group_ids_hash_to_fixed_partitions_of_the_coordinator_topic() {
         assert_eq!(partition_of("polygenelubricants", 50), 0);
         assert_eq!(partition_of("hello", 50), 22);
         assert_eq!(partition_of("my-group", 50), 12);

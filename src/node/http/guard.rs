@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn the_http_server_accepts_local_requests() {
+    fn the_http_guard_accepts_loopback_host_and_origin_headers() {
         for host in [
             "localhost",
             "localhost:9094",
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn dns_rebinding_and_foreign_origins_are_rejected() {
+    fn an_http_request_with_a_non_local_host_or_origin_header_is_rejected() {
         for host in [
             "evil.example",
             "localhost.evil.example",

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announcement_with_a_lower_term_is_ignored() {
+    fn the_leader_table_ignores_a_leader_announcement_from_an_older_term() {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(2, 4));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_table_entry_becomes_invalid_when_the_leader_restarts() {
+    fn a_leader_announcement_becomes_invalid_when_the_announcing_node_restarts() {
         let me = (NodeId(2), BootId(1));
         let mut peers = PeerTable::default();
         let peer = PeerState {

@@ -300,7 +300,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_dial_backoff_grows_to_its_limit_and_resets() {
+    fn the_reconnect_backoff_grows_to_a_maximum_and_resets_after_a_long_lived_connection() {
         let mut pause = Backoff::default();
         assert!(pause.next() <= tuning::FIRST_PAUSE);
         for _ in 0..20 {

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_valid_peer_handshake_is_accepted() {
+    fn a_handshake_succeeds_if_the_cluster_id_secret_and_target_node_match() {
         let (one, two) = (identity(1, 5, "s"), identity(2, 5, "s"));
         let expected = PeerHello {
             node: NodeId(1),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_handshake_checks_the_cluster_id_then_the_secret_then_the_recipient() {
+    fn a_handshake_reports_a_wrong_cluster_id_secret_or_target_node_in_that_order() {
         let (here, there) = (NodeId(2), NodeId(1));
         let two = identity(2, 5, "s");
         let checked = two.check_request(&hello(&identity(1, 6, "t"), 3));

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_are_matched_to_calls_in_any_order() {
+    fn each_rpc_call_gets_its_own_response_even_if_responses_arrive_out_of_order() {
         let (stream, mut sent) = stream();
         let mut first = Box::pin(request(&stream));
         let mut second = Box::pin(request(&stream));
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_canceled_call_is_removed_from_the_pending_calls() {
+    fn a_peer_connection_stops_waiting_for_the_response_to_a_canceled_request() {
         let (stream, _sent) = stream();
         let mut call = Box::pin(request(&stream));
         assert!(call.as_mut().now_or_never().is_none());
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_payload_is_rejected_by_the_sender() {
+    fn a_call_to_a_peer_fails_immediately_if_its_payload_exceeds_the_frame_size_limit() {
         let (stream, _sent) = stream();
         let payload = Bytes::from(vec![0; frame::MAX_PAYLOAD_BYTES + 1]);
         let response = stream.call(PeerMethod::Snapshot, GroupId::METADATA, payload);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_non_response_frame_on_a_response_stream_is_an_error() {
+    fn receiving_a_request_frame_from_a_peer_in_place_of_a_response_is_an_error() {
         let (stream, _sent) = stream();
         let request = frame::message(
             Kind::Request,

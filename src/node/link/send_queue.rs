@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn queued_frames_are_sent_as_one_batch() {
+    fn the_send_queue_returns_all_waiting_frames_at_once_and_in_order() {
         let (sender, mut batches) = SendQueue::new();
         for size in 1..=3 {
             sender.push(frame(size)).unwrap();
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_above_the_batch_size_limit_is_sent_in_its_own_batch() {
+    fn the_send_queue_does_not_combine_a_very_large_frame_with_other_frames() {
         let (sender, mut batches) = SendQueue::new();
         for size in [10, frame::BATCH_BYTES * 2, 10, 20] {
             sender.push(frame(size)).unwrap();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_ends_the_stream() {
+    fn a_closed_send_queue_neither_delivers_nor_accepts_frames() {
         let (sender, mut batches) = SendQueue::new();
         sender.push(frame(1)).unwrap();
         sender.close();
@@ -192,14 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_reader_closes_the_queue() {
+    fn queueing_a_frame_fails_after_the_receiver_of_the_queue_is_dropped() {
         let (sender, batches) = SendQueue::new();
         drop(batches);
         assert_eq!(sender.push(frame(1)), Err(SendError::Closed));
     }
 
     #[tokio::test]
-    async fn pushing_a_frame_wakes_the_waiting_reader() {
+    async fn pushing_a_frame_wakes_the_task_waiting_on_the_empty_send_queue() {
         let (sender, mut batches) = SendQueue::new();
         let (batch, ()) = tokio::join!(batches.next(), async {
             sender.push(frame(1)).unwrap();

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incremental_change_keeps_the_other_configs() {
+    fn an_incremental_config_change_keeps_the_configs_that_it_does_not_name() {
         let mut topic = configs(&[("retention.ms", "1"), ("segment.ms", "2")]);
         let set = ConfigOperation::Set("5".to_owned());
         let change = incremental(vec![

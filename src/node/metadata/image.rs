@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_metadata_image_in_an_older_format_is_decoded() {
+    fn cluster_metadata_stored_in_an_older_json_format_can_still_be_decoded() {
         let state = r#"{"applied":7,"topics":{},"next_producer_id":1000,"broker_configs":{}}"#;
         let image: MetadataImage = serde_json::from_str(state).unwrap();
         assert_eq!((image.applied, image.next_producer_id), (7, 1000));

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_reassigned_back_to_a_node_gets_a_new_member_id() {
+    fn a_replica_reassigned_back_to_its_former_node_joins_raft_under_a_new_identity() {
         let mut partition = partition(&assignment(&[1], None));
         for (node, at) in [(2, 7), (1, 9)] {
             partition.move_to(&assignment(&[node], None), at);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reassignment_defaults_missing_raft_member_ids_to_node_ids() {
+    fn a_replica_added_without_a_raft_member_id_uses_its_node_id_instead() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
         partition.move_without_member_ids(&assignment(&[4, 2], Some(1)), 7);
         assert_eq!(partition.member(NodeId(4)), MemberId(4));

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn restoring_a_snapshot_restores_the_log_start_offset() {
+    fn a_replica_restored_from_a_raft_snapshot_adopts_the_snapshots_log_start_offset() {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let (mut first, applied) = replica(&dirs[0]);
         let mut batch = BatchBuilder::new();

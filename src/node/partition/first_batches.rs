@@ -58,14 +58,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_producer_can_start_at_a_sequence_before_a_rejected_batch() {
+    fn an_unknown_producer_can_start_at_a_sequence_earlier_than_that_of_its_rejected_batch() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(1), now));
         assert!(batches.may_begin(&key(i32::MAX), now), "1 comes after it");
     }
 
     #[test]
-    fn a_new_producer_can_start_at_a_nonzero_sequence_after_the_resend_timeout() {
+    fn a_partition_waits_only_ten_seconds_for_a_new_producer_to_resend_a_rejected_batch() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let later = now + RESEND_WINDOW;
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_initially_rejects_a_nonzero_sequence_from_each_unknown_producer() {
+    fn a_batch_with_a_nonzero_sequence_from_a_new_producer_is_rejected_on_the_first_attempt() {
         let (mut batches, now) = (FirstBatches::default(), Instant::now());
         assert!(!batches.may_begin(&key(50), now));
         let other = BatchKey {

@@ -277,7 +277,7 @@ async fn a_partition_leader_shuts_down_without_waiting_for_uncommitted_raft_entr
 }
 
 #[tokio::test]
-async fn transaction_state_survives_a_restart() {
+async fn a_partition_remembers_its_open_and_aborted_transactions_after_a_restart() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     node.write(0, 0).await.unwrap();
@@ -313,7 +313,7 @@ async fn transaction_state_survives_a_restart() {
 }
 
 #[tokio::test]
-async fn a_fenced_producer_writes_nothing() {
+async fn a_partition_rejects_writes_from_a_fenced_producer_with_invalid_producer_epoch() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     let early = node.partition.transaction_guard(PRODUCER);
@@ -369,7 +369,7 @@ fn append() -> AppendRequest {
 }
 
 #[tokio::test]
-async fn a_partition_records_a_rejection_when_the_append_queue_stays_full() {
+async fn an_append_times_out_and_is_tracked_as_rejected_if_the_append_queue_stays_full() {
     let (queue, _appends) = mpsc::channel(1);
     let last_rejection = LastRejection::default();
     let soon = Instant::now() + Duration::from_millis(10);
@@ -383,7 +383,7 @@ async fn a_partition_records_a_rejection_when_the_append_queue_stays_full() {
 /// A coordinator loads its log when its node accepts appends again. Batches from before the
 /// interruption have to be in the log by then, or never.
 #[tokio::test]
-async fn the_proposer_finishes_the_in_flight_append_of_a_failed_produce_request() {
+async fn an_in_flight_append_still_commits_after_its_producer_got_a_not_leader_error() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
     let (partition, group) = (&node.partition, node.partition.raft());

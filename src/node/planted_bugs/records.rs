@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn stripping_the_producer_from_a_batch_clears_its_producer_id_epoch_and_sequence() {
+    fn without_producer_resets_the_producer_fields_of_a_batch_and_keeps_its_records() {
         let free = without_producer(&batch(&["one"]));
         assert_eq!(values(&free), ["one"]);
         let header = BatchHeader::parse(&free).unwrap();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_trigger_counter_of_a_planted_bug_fires_at_fixed_intervals() {
+    fn a_planted_bug_with_a_period_of_100_triggers_at_every_hundredth_record() {
         let count = TriggerCounter::new();
         let due: Vec<bool> = [60, 39, 1, 250, 49, 1]
             .map(|more| count.crosses(more, 100))

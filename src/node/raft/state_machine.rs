@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_on_disk_state_format_is_stable() {
+    fn a_raft_snapshot_is_encoded_in_a_fixed_byte_layout() {
         let meta = SnapshotMeta {
             last_log_id: Some(types::log_id(LogPosition { term: 3, index: 9 })),
             last_membership: StoredMembership::new(

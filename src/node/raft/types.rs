@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_voter_encodings_are_rejected() {
+    fn decoding_a_raft_voter_set_fails_on_truncated_input_or_trailing_bytes() {
         assert_eq!(decode_voters(&[]), None);
         assert_eq!(decode_voters(&u64::MAX.to_be_bytes()), None);
         assert_eq!(decode_voters(&[1, 2, 3]), None);

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn fragments_end_at_word_boundaries_and_are_limited_in_number() {
+    fn highlighting_limits_the_number_and_length_of_the_fragments_it_returns() {
         let text = format!(
             "{} needle {} needle {} needle",
             "hay ".repeat(50),
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn fragments_of_arbitrary_text_end_at_character_boundaries() {
+    fn highlighting_marks_the_match_in_multibyte_text_at_any_fragment_size() {
         let text = "äöü😀 needle ".repeat(40);
         for length in 1..60 {
             let asked = asked(words("needle"), length);

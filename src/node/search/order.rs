@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn merged_hits_are_sorted_by_score_then_shard_and_offset() {
+    fn hits_from_several_partitions_are_sorted_by_score_then_partition_and_offset() {
         let found = vec![
             (1, vec![hit(4, 2.0, vec![]), hit(1, 1.0, vec![])]),
             (0, vec![hit(9, 2.0, vec![]), hit(2, 0.5, vec![])]),

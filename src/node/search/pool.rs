@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_panic_fails_only_one_search() {
+    async fn the_thread_pool_still_runs_searches_after_one_search_panics() {
         let pool = SearchPool::new(1, 1);
         let failed: Result<(), _> = pool.run(soon(), || panic!("a search of a test")).await;
         assert!(matches!(failed, Err(SearchError::Failed(_))), "{failed:?}");

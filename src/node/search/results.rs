@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mixed_field_types_widen_to_a_common_type() {
+    fn a_search_field_with_values_of_two_types_gets_the_wider_type() {
         assert_eq!(FieldType::Long.with(FieldType::Double), FieldType::Double);
         assert_eq!(FieldType::Long.with(FieldType::Text), FieldType::Text);
         assert_eq!(FieldType::Date.with(FieldType::Date), FieldType::Date);

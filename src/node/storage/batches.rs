@@ -155,7 +155,7 @@ pub mod tests {
     }
 
     #[test]
-    fn batches_get_consecutive_offsets_and_the_term_as_leader_epoch() {
+    fn appended_batches_get_consecutive_offsets_and_the_raft_term_as_their_leader_epoch() {
         let two = [batch(3, 10, 20), batch(2, 7, 0)].concat();
         let patched_entry = patch_at(Bytes::from(two), 100).unwrap();
         assert_eq!(

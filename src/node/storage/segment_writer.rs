@@ -297,7 +297,7 @@ mod tests {
     use crate::node::storage::tests::at;
 
     #[test]
-    fn a_checkpoint_keeps_the_snapshot_of_a_recreated_log() {
+    fn cleaning_up_a_deleted_log_keeps_the_snapshot_of_a_new_log_with_the_same_id() {
         let root = tempfile::tempdir().unwrap();
         let disk = Disk::open(root.path(), Faults::of_directory(root.path())).unwrap();
         disk.create_dir("groups").unwrap();

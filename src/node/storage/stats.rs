@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sync_is_counted_in_its_latency_bucket() {
+    fn an_fsync_is_counted_in_the_histogram_bucket_for_its_duration() {
         let mut stats = StorageStats::default();
         stats.add_sync(Duration::from_micros(150));
         stats.add_sync(Duration::from_secs(5));

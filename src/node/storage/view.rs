@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_are_sealed_when_they_are_full() {
+    fn the_log_starts_a_new_segment_when_the_current_one_is_full() {
         let mut view = LogView::default();
         grow(&mut view, 7);
         let firsts: Vec<u64> = view.segments.iter().map(|segment| segment.first).collect();
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_does_not_continue_the_log_is_rejected() {
+    fn appending_an_entry_fails_if_it_skips_a_log_index_or_an_offset() {
         let mut view = LogView::default();
         grow(&mut view, 2);
         let mut entry = StoredEntry {

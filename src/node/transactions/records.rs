@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_0_transaction_value_is_decoded() {
+    fn a_transaction_log_record_in_schema_version_0_can_be_decoded() {
         let head = b"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x07\x00\x03\x00\x00\xea\x60";
         let times = b"\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x01";
         let topics =
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn every_transaction_state_round_trips() {
+    fn a_transaction_log_record_in_any_state_is_unchanged_after_encoding_and_decoding() {
         for state in TransactionState::ALL {
             let mut value = value(state);
             if state == TransactionState::Empty {

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_calling_thread_gets_a_lower_priority() {
+    fn lowering_the_priority_of_one_thread_does_not_affect_other_threads() {
         let own = getpriority_process(None).unwrap();
         let other = std::thread::spawn(|| {
             lower_priority();

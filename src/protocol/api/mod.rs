@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_codec_covers_every_supported_api_version() {
+    fn every_api_version_of_the_broker_is_supported_by_the_kafka_protocol_crate() {
         for row in SUPPORTED_APIS {
             let codec = row.key.valid_versions();
             assert!(codec.min <= row.min && row.max <= codec.max, "{row:?}");
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn api_keys_are_unique_and_unknown_keys_are_not_found() {
+    fn looking_up_an_api_by_key_finds_every_supported_api_and_no_other() {
         for row in SUPPORTED_APIS {
             assert_eq!(supported_api(row.key as i16), Some(row));
         }

@@ -26,7 +26,7 @@ fn heartbeat() -> RequestKind {
 }
 
 #[test]
-fn a_request_frame_round_trips() {
+fn a_request_keeps_its_header_and_body_when_encoded_and_decoded() {
     for version in 0..=4 {
         let frame = encode_request(ApiKey::Heartbeat, version, 99, "me", &heartbeat()).unwrap();
         let request = decode_request(without_length(&frame)).unwrap();
@@ -96,7 +96,7 @@ fn the_decoder_returns_distinct_errors_for_unknown_apis_and_unsupported_versions
 }
 
 #[test]
-fn an_unsupported_version_response_is_decoded_as_api_versions_v0() {
+fn an_api_versions_response_with_an_unsupported_version_error_is_decoded_as_v0() {
     let range = ApiVersion::default().with_api_key(18).with_max_version(2);
     let refusal = ApiVersionsResponse::default()
         .with_error_code(35)
@@ -115,7 +115,7 @@ fn an_unsupported_version_response_is_decoded_as_api_versions_v0() {
 }
 
 #[test]
-fn null_and_empty_topic_lists_are_encoded_differently() {
+fn a_metadata_request_encodes_null_and_empty_topic_lists_differently() {
     for (topics, wire) in [(None, [255, 255, 255, 255]), (Some(vec![]), [0, 0, 0, 0])] {
         let body = RequestKind::Metadata(MetadataRequest::default().with_topics(topics));
         let frame = encode_request(ApiKey::Metadata, 1, 1, "", &body).unwrap();
@@ -144,7 +144,7 @@ fn encoding_a_response_fails_if_a_field_is_too_new_for_the_api_version() {
 }
 
 #[test]
-fn only_supported_versions_are_encoded() {
+fn encoding_a_request_in_an_unsupported_api_version_fails() {
     let body = RequestKind::ApiVersions(ApiVersionsRequest::default());
     let refused = encode_request(ApiKey::ApiVersions, 5, 1, "", &body).unwrap_err();
     assert!(
@@ -164,7 +164,7 @@ fn the_request_decoder_rejects_http_and_tls_bytes() {
 }
 
 #[test]
-fn transactional_produce_requests_are_recognized() {
+fn a_produce_frame_is_classified_as_transactional_if_it_has_a_transactional_id() {
     let request = ProduceRequest::default().with_transactional_id(None);
     let id = TransactionalId(StrBytes::from_static_str(""));
     let transactional = request.clone().with_transactional_id(Some(id));

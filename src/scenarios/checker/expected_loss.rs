@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_is_expected_loss_if_the_broker_guarantees_allow_the_loss() {
+    fn a_record_loss_that_the_engine_guarantees_allow_gets_the_expected_loss_verdict() {
         let report = checked(killed(losing()), may_lose());
         assert_eq!(
             (report.verdict, report.counts.lost),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_fails_a_run_if_record_loss_violates_the_broker_guarantees() {
+    fn the_verdict_is_failed_if_the_guarantees_of_the_engine_do_not_allow_a_record_loss() {
         let healed = Event::Phase(PhaseMark {
             at: Micros(15),
             phase: Phase::After,

@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_displayed_in_seconds() {
+    fn an_event_timestamp_is_displayed_in_seconds_with_six_decimal_places() {
         assert_eq!(Micros(1_250_013).to_string(), "1.250013s");
         assert_eq!(Micros(5).since(Micros(7)), Duration::ZERO);
     }

@@ -400,7 +400,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn consecutive_records_are_merged_into_one_range() {
+    fn the_history_stores_records_with_consecutive_offsets_and_values_as_one_range() {
         let mut records = Records::default();
         for (offset, value) in [(0, 5), (1, 6), (2, 8), (4, 9)] {
             records.push(offset, ValueId(value));

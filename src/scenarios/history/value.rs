@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_header_round_trips() {
+    fn the_metadata_embedded_in_a_generated_record_value_is_parsed_back_unchanged() {
         for len in [0, 40, 41, 512, 10_000] {
             let bytes = encode_value(&header(), len);
             assert_eq!(bytes.len(), len.max(MIN_VALUE_LEN));
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parser_classifies_unexpected_record_values_as_corrupt_or_foreign() {
+    fn the_parser_distinguishes_truncated_record_values_from_values_not_written_by_this_run() {
         let bytes = encode_value(&header(), 64);
         let kind = |bytes: &[u8], run| match parse_value(bytes, run) {
             ParsedValue::Unexpected(kind, _) => Some(kind),

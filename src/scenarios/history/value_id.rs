@@ -122,13 +122,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_id_is_displayed_as_its_stream_number_and_its_position_in_that_stream() {
+    fn a_value_id_is_displayed_as_v_followed_by_two_numbers_separated_by_a_dot() {
         assert_eq!(ValueId::of(3, 17).to_string(), "v3.17");
         assert_eq!(ValueId::of(3, 17).0 + 1, ValueId::of(3, 18).0);
     }
 
     #[test]
-    fn a_value_id_round_trips_through_its_text_form() {
+    fn the_id_of_a_record_value_can_be_formatted_as_text_and_parsed_back() {
         let value = ValueId::of(3, 17);
         assert_eq!(ValueId::named(&value.to_string()), Some(value));
         for name in [

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_runner_extends_the_timeout_for_a_client_that_makes_progress() {
+    async fn the_runner_waits_longer_for_a_progressing_client_than_for_a_stalled_one() {
         assert_eq!(given_up_after(0).await, Duration::from_millis(5));
         assert_eq!(given_up_after(1).await, Duration::from_millis(30));
     }

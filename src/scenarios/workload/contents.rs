@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_content_hash_does_not_depend_on_fetch_boundaries() {
+    fn record_batches_have_the_same_hash_whether_fetched_together_or_separately() {
         let (one, two) = (batch(0, 0..4), batch(4, 4..8));
         let mut both = one.clone();
         both.extend_from_slice(&two);

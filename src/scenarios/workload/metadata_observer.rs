@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_observer_ignores_stale_metadata_that_names_an_exited_node_as_leader() {
+    fn the_workload_ignores_stale_metadata_that_names_an_exited_node_as_leader() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
         leaders.note(partition, 2, NodeId(1));
         leaders.exited(NodeId(2));

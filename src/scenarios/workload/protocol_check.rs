@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_group_response_must_name_a_protocol_that_the_member_offered() {
+    fn the_check_fails_if_join_group_selects_an_assignor_that_the_member_did_not_offer() {
         let joined = |chosen| {
             let offered =
                 JoinGroupRequestProtocol::default().with_name(StrBytes::from_static_str("range"));
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_response_with_a_malformed_assignment_or_subscription_is_reported() {
+    fn the_protocol_check_fails_on_a_malformed_consumer_group_assignment_or_subscription() {
         use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
         use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
         let synced = |bytes| {
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_metadata_response_with_a_changed_cluster_id_is_invalid() {
+    fn the_protocol_check_fails_if_the_cluster_id_changes_between_metadata_responses() {
         let known = OnceLock::new();
         let is_valid = |id: Option<&'static str>| {
             let response =

@@ -285,7 +285,7 @@ mod tests {
     use crate::scenarios::history::{ExpectationResult, GapLimits};
 
     #[test]
-    fn the_recorder_reports_a_failure_if_a_broker_returns_i64_max_as_an_offset() {
+    fn an_offset_of_i64_max_from_a_broker_is_recorded_as_a_failure_in_the_history() {
         let history = HistoryBuilder::new().cut();
         let recorder = Recorder::begin(Box::new(std::io::sink()), history.header).unwrap();
         recorder.record(Event::Topic(history.topics[0].clone()));

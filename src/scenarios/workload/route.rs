@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_are_tried_in_rotation() {
+    fn a_workload_client_tries_the_brokers_in_round_robin_order() {
         let mut route = route();
         let mut seen = Vec::new();
         for _ in 0..4 {

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_search_workload_records_unrecognized_hits_as_unexpected() {
+    fn a_search_hit_with_an_invalid_value_or_the_wrong_partition_is_recorded_as_unexpected() {
         let found = vec![
             hit(0, 1, None),
             hit(0, 2, Some("x")),

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn at_most_five_batches_are_in_flight() {
+    fn the_workload_producer_keeps_at_most_five_batches_in_flight() {
         let mut window = window(5);
         assert!(!window.has_room());
         assert!(window.launch().is_none());
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_producer_retries_only_the_oldest_batch_after_a_failure() {
+    fn after_a_failed_send_the_producer_holds_later_batches_until_the_oldest_is_acked() {
         let mut window = window(3);
         assert_eq!(window.settle(1, AttemptDecision::Retry), NextStep::None);
         assert!(window.launch().is_none(), "two are still under way");
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn sequence_errors_on_a_later_batch_do_not_discard_pending_batches() {
+    fn the_producer_keeps_its_batches_on_sequence_errors_while_it_retries_an_earlier_batch() {
         let mut window = window(2);
         window.settle(0, AttemptDecision::Retry);
         for _ in 0..2 * MAX_SEQUENCE_ERRORS {

@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "one process at a time")]
-    fn a_running_node_is_not_started_again() {
+    fn recording_a_second_process_for_a_running_node_panics() {
         running(7).on_start(8, mpsc::channel(1).0, 0);
     }
 }

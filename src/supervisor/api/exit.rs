@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_exit_has_a_readable_description() {
+    fn a_process_exit_is_displayed_with_its_exit_code_or_signal() {
         assert_eq!(
             ProcessExit::Code(0).to_string(),
             "exit code 0 (stopped as requested)"

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_selectors_are_rejected() {
+    fn parsing_a_malformed_node_selector_fails() {
         for text in [
             "",
             "0",

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_long_line_is_truncated_and_the_next_is_intact() {
+    async fn an_overlong_line_of_process_output_is_truncated_without_affecting_the_next_line() {
         let text = format!("one\n{}\nthree", "x".repeat(3 * MAX_LINE));
         let mut lines = Lines::new(text.as_bytes());
         assert_eq!(lines.next().await.unwrap().unwrap(), "one");

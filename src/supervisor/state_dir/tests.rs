@@ -134,7 +134,7 @@ fn a_directory_with_unrelated_files_is_rejected_as_a_cluster_directory() {
 }
 
 #[test]
-fn a_cluster_name_maps_to_one_directory() {
+fn a_cluster_name_cannot_use_a_second_data_directory_until_the_first_is_wiped() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let chosen = DataLocation::Chosen(root.path().join("here"));

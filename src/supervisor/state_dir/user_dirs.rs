@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtime_directory_too_long_for_a_socket_path_is_skipped() {
+    fn the_control_socket_falls_back_to_tmp_if_the_runtime_directory_path_is_too_long() {
         let root = tempfile::tempdir().unwrap();
         let deep = root.path().join("d".repeat(100));
         let path = user_dirs(&deep).socket("dev", Path::new("/one")).unwrap();

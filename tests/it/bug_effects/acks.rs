@@ -71,7 +71,7 @@ async fn the_planted_bug_that_acks_without_a_majority_loses_acked_records() {
 }
 
 #[tokio::test]
-async fn the_planted_ack_as_follower_bug_loses_acked_records() {
+async fn a_planted_bug_makes_a_follower_ack_produce_requests_and_drop_their_records() {
     let cluster = infested("ack-as-follower").await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;

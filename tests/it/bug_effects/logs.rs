@@ -49,7 +49,7 @@ async fn the_planted_bug_that_drops_the_last_record_of_a_batch_loses_acked_recor
 }
 
 #[tokio::test]
-async fn planted_bug_value_corrupted_is_visible_to_clients() {
+async fn the_checker_detects_the_record_values_that_a_planted_bug_corrupts() {
     let cluster = infested("value-corrupted").await;
     let report = check_load(&cluster, 1).await;
     is_each_hundredth(

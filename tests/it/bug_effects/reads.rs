@@ -13,7 +13,7 @@ use crate::support::wait::until;
 const PARTITION: TopicPartition = TopicPartition(0, 0);
 
 #[tokio::test]
-async fn a_planted_bug_makes_the_high_watermark_decrease_after_a_failover() {
+async fn the_planted_bug_that_lets_a_new_leader_serve_too_early_lowers_the_high_watermark() {
     let cluster = infested("serve-before-own-commit").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let action = async {
@@ -82,7 +82,7 @@ async fn the_planted_bug_that_ignores_the_high_watermark_exposes_uncommitted_rec
 }
 
 #[tokio::test]
-async fn the_planted_bug_that_lowers_the_high_watermark_affects_every_50th_response() {
+async fn a_planted_bug_lowers_the_high_watermark_in_every_50th_response() {
     let cluster = infested("high-watermark-regresses").await;
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;

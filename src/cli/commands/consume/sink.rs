@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_placeholder_is_printed_unchanged() {
+    fn an_unknown_placeholder_in_the_output_format_is_printed_unchanged() {
         assert_eq!(
             filled("{\"v\": \"{value}\"} {x} \\q {"),
             "{\"v\": \"v{key}\"} {x} \\q {"

@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn the_doctor_command_tolerates_a_new_clusters_port_clash_with_another_cluster() {
+    fn doctor_reports_no_problem_if_another_cluster_holds_a_port_planned_for_a_new_one() {
         let conflict = |user: Option<&str>, stored: Option<&str>| PortConflict {
             taken: PortTaken {
                 port: 9092,

@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_and_latencies_are_computed_over_the_scrape_window() {
+    fn rates_and_latencies_are_computed_from_the_differences_between_scrapes() {
         let figures = digest(&three_scrapes()).unwrap();
         assert!(figures.ready);
         assert_eq!(figures.role.as_deref(), Some("leader"));
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_node_shows_the_latency_measured_since_startup() {
+    fn the_metrics_command_shows_the_latency_since_startup_if_there_are_no_recent_requests() {
         let figures = digest(&three_scrapes()).unwrap();
         let fetch = figures.fetch.latency.unwrap();
         assert_eq!(fetch.over, LatencyScope::SinceStart);

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn an_export_refuses_to_change_existing_files_if_its_manifest_is_corrupt() {
+    fn a_metrics_export_refuses_to_overwrite_files_if_its_list_of_exported_files_is_corrupt() {
         let home = tempfile::tempdir().unwrap();
         export(home.path(), 9092).unwrap();
         fs::write(home.path().join(MANIFEST), "{").unwrap();

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_buckets_are_rejected() {
+    fn a_histogram_with_missing_buckets_or_decreasing_cumulative_counts_is_rejected() {
         for buckets in [
             &[][..],
             &[(1.0, 1.0)],
@@ -127,7 +127,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn quantiles_are_monotonic(
+        fn the_histogram_never_estimates_a_lower_value_for_a_higher_quantile(
             counts in proptest::collection::vec(0u32..9, 2..8),
             shares in (0.0..=1.0f64, 0.0..=1.0f64),
         ) {

@@ -193,7 +193,7 @@ h_bucket{le=\"+Inf\"} 2
         }
 
         #[test]
-        fn escaped_label_values_round_trip(value in ".{0,12}") {
+        fn the_metrics_parser_unescapes_label_values(value in ".{0,12}") {
             let escaped = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
             prop_assume!(!escaped.contains('\r'));
             let scrape = Scrape::parse(&format!("a{{b=\"{escaped}\"}} 1")).unwrap();

@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_cut_is_parsed_from_two_nodes_separated_by_two_dots() {
+    fn net_cut_parses_its_argument_as_a_source_and_a_target_node_separated_by_two_dots() {
         let expected = LinkFault::Cut {
             from: NodeId(1),
             to: NodeId(3),

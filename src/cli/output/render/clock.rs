@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timestamps_have_the_correct_calendar_date() {
+    fn unix_milliseconds_are_formatted_as_iso_8601_timestamps_in_utc() {
         let at = |seconds: i64| timestamp_of(seconds * 1000).unwrap();
         assert_eq!(at(0), "1970-01-01T00:00:00.000Z");
         assert_eq!(at(951_782_400), "2000-02-29T00:00:00.000Z");

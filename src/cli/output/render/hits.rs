@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn hit_rows_fit_the_terminal_width() {
+    fn long_search_results_are_truncated_to_the_terminal_width() {
         let hit = json!({
             "_index": "orders", "_partition": 0, "_offset": 7, "_timestamp": 0,
             "_key": "k".repeat(340), "_source": { "text": "x".repeat(900) },

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_json_envelope_format_is_stable() {
+    fn the_json_output_of_a_command_has_status_data_and_error_fields() {
         let envelope = envelope_of("up", &failure());
         let envelope: Value = serde_json::from_str(&envelope).unwrap();
         assert_eq!(envelope["status"], "error");

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_progress_of_a_slow_or_failed_start_is_printed() {
+    async fn buffered_progress_lines_are_printed_if_the_cluster_start_is_slow_or_fails() {
         let mut slow = progress();
         slow.lines(&spawned());
         slow.began = Instant::now().checked_sub(SHOW_PROGRESS_AFTER).unwrap();

@@ -51,7 +51,7 @@ fn json_was_asked() -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_flag_is_not_taken_for_the_command_name() {
+    fn extracting_the_command_name_skips_leading_flags_and_their_values() {
         let command = |line: &str| super::command(line.split(' ').map(str::to_owned));
         assert_eq!(command("--json"), None);
         assert_eq!(command("--color never --json statsu").unwrap(), "statsu");

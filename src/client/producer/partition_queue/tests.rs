@@ -38,7 +38,7 @@ fn at_most_five_batches_are_in_flight() {
 }
 
 #[test]
-fn a_higher_leader_epoch_ends_the_producers_backoff_from_a_broker() {
+fn the_producer_stops_backing_off_from_a_leader_when_its_leader_epoch_increases() {
     let mut queue = queue();
     let now = Instant::now();
     queue.lose_leader(LEADER.node, Some(now + std::time::Duration::from_secs(1)));
@@ -57,7 +57,7 @@ fn the_producer_remembers_the_partition_leader_when_another_broker_fails() {
 }
 
 #[test]
-fn sequence_numbers_wrap_to_zero() {
+fn the_producer_wraps_its_sequence_number_to_zero_after_i32_max() {
     let mut queue = queue();
     queue.next_sequence = i32::MAX;
     push(&mut queue);

@@ -205,7 +205,7 @@ async fn responses_are_sent_in_request_order() {
 }
 
 #[tokio::test]
-async fn a_non_pipelined_request_starts_only_after_earlier_requests_finish() {
+async fn a_request_that_must_run_alone_waits_for_earlier_requests_on_its_connection() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"p1", b"p2", b"p3", b"h4", b"p5"] {
@@ -224,7 +224,7 @@ async fn a_non_pipelined_request_starts_only_after_earlier_requests_finish() {
 }
 
 #[tokio::test]
-async fn the_number_of_pipelined_requests_is_limited() {
+async fn a_request_beyond_the_in_flight_limit_of_a_connection_waits_for_an_earlier_one() {
     let bench = bench(Limits {
         pipeline: 2,
         ..default_limits()
@@ -242,7 +242,7 @@ async fn the_number_of_pipelined_requests_is_limited() {
 }
 
 #[tokio::test]
-async fn the_broker_keeps_a_connection_open_until_a_fatal_error() {
+async fn the_broker_closes_a_connection_only_when_a_request_handler_reports_a_fatal_error() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     for body in [b"s1", b"e2", b"f3"] {
@@ -264,7 +264,7 @@ async fn a_frame_received_byte_by_byte_is_reassembled() {
 }
 
 #[tokio::test]
-async fn a_large_frame_is_echoed_intact() {
+async fn a_broker_connection_transfers_a_3_mib_request_and_response_intact() {
     let bench = bench(default_limits()).await;
     let mut client = bench.connect().await;
     send(&mut client, b"e").await;
@@ -388,7 +388,7 @@ async fn a_half_closed_connection_still_gets_its_responses() {
 }
 
 #[tokio::test]
-async fn connections_over_the_limit_are_refused_until_one_closes() {
+async fn a_broker_at_its_connection_limit_refuses_new_clients_until_one_disconnects() {
     let bench = bench(Limits {
         connections: 1,
         ..default_limits()
@@ -410,7 +410,7 @@ async fn connections_over_the_limit_are_refused_until_one_closes() {
 }
 
 #[tokio::test]
-async fn a_request_waits_while_the_shared_memory_budget_is_exhausted() {
+async fn a_request_waits_while_another_connection_uses_up_the_brokers_request_memory() {
     let bench = bench(Limits {
         budget_bytes: 2048,
         small_request_bytes: 0,
@@ -447,7 +447,7 @@ async fn a_small_request_is_served_even_if_the_request_memory_limit_is_reached()
 }
 
 #[tokio::test]
-async fn a_connection_stalled_mid_frame_is_closed_when_memory_is_scarce() {
+async fn the_broker_closes_a_connection_whose_stalled_request_fills_the_memory_budget() {
     let bench = bench(Limits {
         budget_bytes: 32 << 10,
         stall_deadline: Duration::from_millis(20),
@@ -479,7 +479,7 @@ async fn shutdown_finishes_in_flight_requests_and_starts_no_new_ones() {
 }
 
 #[tokio::test]
-async fn shutdown_closes_a_busy_connection_after_the_drain_timeout() {
+async fn the_broker_closes_a_busy_connection_when_the_shutdown_grace_period_ends() {
     let mut bench = bench(Limits {
         drain: Duration::from_millis(20),
         ..default_limits()

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         let resource = |name| {
             AlterConfigsResource::default()
                 .with_resource_type(TOPIC)
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn only_topics_and_brokers_that_exist_can_be_changed() {
+    fn alter_configs_rejects_an_unknown_topic_or_broker() {
         let invalid = ApiError::new(ResponseError::InvalidConfig, "words");
         let invalid = ResourceChange {
             change: Err(invalid),

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::AlterPartitionReassignments, |_| {
             let error = ApiError::new(ResponseError::UnknownTopicOrPartition, "why");
             let partitions = vec![respond(0, Ok(())), respond(1, Err(error))];

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::ApiVersions, |version| {
             let mut answers = vec![
                 handle(version, &named("rdkafka", "2.1-x")),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_is_advertised_from_version_0() {
+    fn the_api_versions_response_lists_zero_as_the_minimum_produce_version() {
         let answer = handle(3, &named("a", "1"));
         assert_eq!(answer.error_code, 0);
         assert_eq!(answer.api_keys.len(), SUPPORTED_APIS.len());
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn api_versions_rejects_an_invalid_client_software_name_or_version_from_v3() {
+    fn api_versions_v3_rejects_an_invalid_client_software_name_or_version() {
         for bad in ["", "-a", "a-", "a b", "a\n", "ü"] {
             assert_eq!(handle(3, &named(bad, "1")).error_code, 42, "{bad:?}");
             assert_eq!(handle(3, &named("a", bad)).error_code, 42, "{bad:?}");

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_create_partitions_response_can_be_encoded_in_every_api_version() {
         let topics = vec![topic("a", 3), topic("b", 3)];
         let request = CreatePartitionsRequest::default().with_topics(topics);
         encodes_at_all_versions(ApiKey::CreatePartitions, |_| {
@@ -201,13 +201,13 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_topic_in_a_request_is_rejected() {
+    fn create_partitions_rejects_a_topic_that_is_listed_twice_in_one_request() {
         let plans = plan_all(vec![topic("a", 3), topic("a", 4)]);
         assert_eq!(plans, [Err(42), Err(42)]);
     }
 
     #[test]
-    fn each_new_partition_needs_as_many_replicas_as_the_others() {
+    fn create_partitions_rejects_an_invalid_replica_assignment() {
         let new = plan_all(vec![assigned(4, &[&[3, 1, 2], &[1, 2, 3]])]);
         let new = new[0].clone().unwrap().assignments.unwrap();
         assert_eq!(new[0], [NodeId(3), NodeId(1), NodeId(2)]);

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_delete_records_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::DeleteRecords, |_| {
             let refused = result(1, Err(ResponseError::OffsetOutOfRange));
             assert_eq!((refused.low_watermark, refused.error_code), (-1, 1));

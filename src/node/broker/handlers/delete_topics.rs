@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::DeleteTopics, |version| {
             let unknown = ApiError::new(ResponseError::UnknownTopicOrPartition, "words");
             let mut requested = vec![named("a"), named("b")];
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_are_identified_by_name_or_id_depending_on_the_version() {
+    fn delete_topics_reads_topic_names_from_both_version_5_and_version_6_requests() {
         let by_name = DeleteTopicsRequest::default().with_topic_names(vec![TopicName(text("a"))]);
         assert_eq!(requested(5, &by_name), [named("a")]);
         let state = DeleteTopicState::default().with_name(Some(TopicName(text("a"))));

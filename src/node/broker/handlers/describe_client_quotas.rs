@@ -15,7 +15,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_describe_client_quotas_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::DescribeClientQuotas, |_| {
             vec![ResponseKind::DescribeClientQuotas(handle())]
         });

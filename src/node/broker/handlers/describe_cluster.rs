@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         let fixture = Fixture::new();
         encodes_at_all_versions(ApiKey::DescribeCluster, |version| {
             let request =

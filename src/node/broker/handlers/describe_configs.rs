@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
         let resources = [
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_and_invalid_resources_get_an_error_with_a_message() {
+    fn describe_configs_returns_an_error_message_for_an_unknown_or_invalid_resource() {
         let fixture = Fixture::new();
         for (kind, name, code) in [
             (TOPIC, "b", 3),

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_describe_log_dirs_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::DescribeLogDirs, |_| {
             let directory = DescribeLogDirsResult::default()
                 .with_log_dir(text("/data"))
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_null_topic_list_describes_all_replicas_in_order() {
+    fn describe_log_dirs_lists_all_replicas_sorted_if_the_topic_list_is_null() {
         let all = [("a", 0, 5), ("a", 2, 6), ("b", 0, 7)];
         let all = all.map(|(topic, index, size)| (topic.to_owned(), index, size));
         assert_eq!(described(&request(None)), all);

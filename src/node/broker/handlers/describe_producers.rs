@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         let topic = TopicRequest::default()
             .with_name(TopicName(text("a")))
             .with_partition_indexes(vec![0, 1]);

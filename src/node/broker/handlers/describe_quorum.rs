@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_describe_quorum_response_can_be_encoded_in_every_api_version() {
         let fixture = Fixture::new();
         encodes_at_all_versions(ApiKey::DescribeQuorum, |version| {
             let unknown = refuse(

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 3);
         encodes_at_all_versions(ApiKey::DescribeTopicPartitions, |_| {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn pagination_resumes_at_the_cursor() {
+    fn following_the_pagination_cursor_returns_every_partition_exactly_once() {
         let mut fixture = Fixture::new();
         for (name, partitions) in [("a", 2), ("b", 3), ("c", 1)] {
             fixture.topic(name, partitions);

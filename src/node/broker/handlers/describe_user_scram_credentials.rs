@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::DescribeUserScramCredentials, |_| {
             let all = DescribeUserScramCredentialsRequest::default().with_users(None);
             let one = vec![UserName::default().with_name(text("alice"))];

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preferred_leader_election_is_accepted_only_if_another_replica_leads() {
+    fn a_preferred_leader_election_is_accepted_only_if_a_non_preferred_replica_leads() {
         assert_eq!(code(check(PREFERRED, Some(2))), 0);
         assert_eq!(code(check(PREFERRED, Some(1))), 84);
         assert_eq!(code(check(PREFERRED, None)), 80);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_preferred_leader_is_the_first_replica_of_an_existing_partition() {
+    fn elect_leaders_picks_the_first_replica_of_a_partition_as_its_preferred_leader() {
         let mut fixture = Fixture::new();
         let id = fixture.topic("a", 2);
         let find = |topic, index| find(&fixture.image, &(name(topic), index));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_null_topic_list_selects_all_partitions() {
+    fn elect_leaders_with_a_null_topic_list_applies_to_all_partitions() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 2);
         fixture.topic("b", 1);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn electing_leaders_for_all_partitions_reports_no_unchanged_partitions() {
+    fn elect_leaders_for_all_partitions_omits_unchanged_partitions_from_the_response() {
         let counts = |request: &ElectLeadersRequest| -> Vec<usize> {
             let topics = respond(request, &answers()).replica_election_results;
             topics
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::ElectLeaders, |version| {
             let kind = if version > 0 { 7 } else { PREFERRED };
             let request = request("a", &[0, 1]).with_election_type(kind);

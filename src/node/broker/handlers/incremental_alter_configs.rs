@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_incremental_alter_configs_response_can_be_encoded_in_every_api_version() {
         let resource = AlterConfigsResource::default().with_resource_name(text("a"));
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource.clone(), resource]);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_config_in_a_request_is_rejected() {
+    fn a_request_that_alters_the_same_config_key_twice_is_rejected() {
         let set = config("retention.ms", SET, Some("5"));
         let delete = config("retention.ms", DELETE, None);
         assert_eq!(

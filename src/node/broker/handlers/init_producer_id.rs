@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_init_producer_id_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::InitProducerId, |_| {
             [
                 Ok(Producer { id: 7, epoch: 1 }),

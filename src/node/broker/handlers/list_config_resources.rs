@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::ListConfigResources, |version| {
             let answers = [list(version, &[]), list(version, &[99])];
             answers.map(ResponseKind::ListConfigResources).into()
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_and_live_brokers_are_listed() {
+    fn the_response_lists_topics_and_live_brokers_filtered_by_the_requested_resource_types() {
         assert_eq!(names(&[]), ["2 a", "4 1", "4 3"]);
         assert_eq!(names(&[TOPIC, 32]), ["2 a"]);
         assert_eq!(names(&[BROKER]), ["4 1", "4 3"]);

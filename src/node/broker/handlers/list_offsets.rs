@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::ListOffsets, |version| {
             vec![ResponseKind::ListOffsets(respond(
                 version,
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_response_reports_found_offsets_missing_offsets_and_errors() {
+    fn the_response_gives_each_partition_its_offset_or_minus_one_if_none_was_found() {
         let answer = respond(4, &request(), sample);
         let found: Vec<_> = answer.topics[0]
             .partitions

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::ListPartitionReassignments, |_| {
             let all = ListPartitionReassignmentsRequest::default().with_topics(None);
             let response = respond(&moving().image, &all);

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         let mut fixture = Fixture::new();
         fixture.topic("a", 3);
         fixture.topic("__consumer_offsets", 1);
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_without_a_leader_keeps_its_epoch() {
+    fn metadata_reports_the_last_leader_epoch_of_a_leaderless_partition() {
         let mut fixture = Fixture::new();
         let id = fixture.topic("a", 2);
         fixture.kill(1);
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_found_by_its_id() {
+    fn a_metadata_request_by_topic_id_returns_the_name_of_that_topic() {
         let mut fixture = Fixture::new();
         let id = fixture.topic("a", 1);
         let stranger = TopicId::random();

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         let partitions =
             (0..2).map(|index| OffsetForLeaderPartition::default().with_partition(index));
         let topic = OffsetForLeaderTopic::default()
@@ -115,13 +115,13 @@ mod tests {
     }
 
     #[test]
-    fn the_end_offset_of_a_known_epoch_comes_from_the_log() {
+    fn a_query_for_an_older_leader_epoch_returns_the_offset_where_it_ends_in_the_log() {
         assert_eq!(epoch_end(3, (3, 50), (9, 5, 100)), (3, 50));
         assert_eq!(epoch_end(4, (3, 50), (9, 5, 100)), (3, 50));
     }
 
     #[test]
-    fn an_empty_leader_epoch_ends_at_the_log_end_offset() {
+    fn a_leader_epoch_newer_than_the_last_record_ends_at_the_log_end_offset() {
         assert_eq!(epoch_end(9, UNKNOWN, (9, 5, 100)), (9, 100));
         assert_eq!(epoch_end(7, UNKNOWN, (9, 5, 100)), (5, 100));
         assert_eq!(epoch_end(7, UNKNOWN, (9, -1, 100)), (7, 100));

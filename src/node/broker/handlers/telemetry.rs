@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_telemetry_responses_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::GetTelemetrySubscriptions, |_| {
             let answer = subscriptions(&GetTelemetrySubscriptionsRequest::default());
             vec![ResponseKind::GetTelemetrySubscriptions(answer)]

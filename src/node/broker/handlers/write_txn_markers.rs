@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn encodes_at_every_version() {
+    fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::WriteTxnMarkers, |_| {
             vec![ResponseKind::WriteTxnMarkers(respond(
                 &request(),

@@ -335,6 +335,6 @@ fn reassigning_a_replica_away_and_back_loses_no_committed_entry() {
 }
 
 #[test]
-fn reusing_the_member_id_of_a_removed_replica_can_lose_committed_entries() {
+fn the_model_checker_finds_data_loss_if_a_reassignment_reuses_a_raft_member_id() {
     check(MemberIds::Reused).assert_any_discovery(NOTHING_LOST);
 }

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_forces_a_membership_change_only_if_it_is_the_best_surviving_replica() {
+    fn a_learner_forces_a_membership_change_only_if_no_voter_is_left_and_no_log_is_longer() {
         let learner = report(2, Some(9), RecoveryState::Complete);
         let lost = |index| {
             let to = LogPosition { term: 1, index };

@@ -59,7 +59,7 @@ fn a_committed_offset_is_encoded_with_schema_version_4() {
 }
 
 #[test]
-fn unknown_tagged_fields_are_skipped() {
+fn decoding_a_stored_offset_commit_skips_unknown_tagged_fields() {
     let mut bytes = offset(5, None).encode().to_vec();
     assert_eq!(bytes.pop(), Some(0), "it has no tagged field");
     bytes.extend(b"\x01\x07\x03new");
@@ -67,7 +67,7 @@ fn unknown_tagged_fields_are_skipped() {
 }
 
 #[test]
-fn an_offset_value_with_4096_bytes_of_metadata_round_trips() {
+fn a_committed_offset_with_4096_bytes_of_metadata_survives_encoding_and_decoding() {
     let value = OffsetValue {
         metadata: "x".repeat(4096),
         ..offset(5, None)
@@ -136,7 +136,7 @@ fn group_metadata_is_encoded_in_version_3_of_kafkas_record_schema() {
 }
 
 #[test]
-fn an_empty_group_has_null_protocol_and_leader() {
+fn a_group_without_members_is_encoded_with_a_null_protocol_and_leader() {
     let golden = b"\x00\x03\x00\x08consumer\x00\x00\x00\x04\xff\xff\xff\xff\
         \x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00";
     let empty = GroupValue {
@@ -151,7 +151,7 @@ fn an_empty_group_has_null_protocol_and_leader() {
 }
 
 #[test]
-fn a_version_zero_group_value_is_decoded_with_defaults_for_newer_fields() {
+fn a_version_0_group_metadata_record_is_decoded_with_defaults_for_newer_fields() {
     let version_0 = b"\x00\x00\x00\x08consumer\x00\x00\x00\x03\x00\x05range\x00\x01m\
         \x00\x00\x00\x01\x00\x01m\x00\x01c\x00\x02/h\x00\x00\x27\x10\
         \x00\x00\x00\x02\x01\x02\x00\x00\x00\x01\x03";

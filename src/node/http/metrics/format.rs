@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_classic_format_is_used_unless_the_client_asks_for_openmetrics_1_0() {
+    fn metrics_use_the_prometheus_text_format_unless_the_client_asks_for_openmetrics_1_0() {
         for accept in [
             &[][..],
             &["*/*"],

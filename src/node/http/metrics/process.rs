@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_process_reports_a_past_start_time_and_nonzero_memory() {
+    fn the_process_metrics_report_a_plausible_start_time_memory_size_and_open_file_count() {
         let mut families = MetricFamilies::default();
         add(&mut families);
         let families = families.into_sorted();

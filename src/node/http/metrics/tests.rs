@@ -71,7 +71,7 @@ fn the_prometheus_and_openmetrics_formats_report_the_same_values() {
 }
 
 #[test]
-fn every_api_has_latency_metrics() {
+fn kafka_api_latency_histograms_are_exported_even_before_the_first_request() {
     let mut families = MetricFamilies::default();
     add_requests(&mut families, &BrokerStats::default());
     let text = openmetrics::encode(&families.into_sorted());
@@ -85,7 +85,7 @@ fn every_api_has_latency_metrics() {
 }
 
 #[test]
-fn search_metrics_exist_only_with_indexed_partitions() {
+fn a_node_exports_search_metrics_only_if_it_has_searchable_partitions() {
     let mut families = MetricFamilies::default();
     add_search(&mut families, Vec::new());
     assert_eq!(families.into_sorted(), []);

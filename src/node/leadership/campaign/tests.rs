@@ -112,7 +112,7 @@ impl Links {
 }
 
 #[test]
-fn a_voter_in_the_majority_campaigns_only_if_the_leader_is_isolated() {
+fn a_voter_campaigns_only_if_it_reaches_a_majority_and_the_leader_does_not() {
     for links in Links::every_set() {
         for (leader, me) in VOTERS.iter().flat_map(|a| VOTERS.map(|b| (*a, b))) {
             let reached_by = |a: NodeId| {
@@ -130,7 +130,7 @@ fn a_voter_in_the_majority_campaigns_only_if_the_leader_is_isolated() {
 }
 
 #[test]
-fn a_follower_does_not_campaign_while_it_awaits_the_first_ping_of_a_live_leader() {
+fn a_follower_does_not_campaign_against_a_live_leader_whose_connectivity_is_unknown() {
     let peers = table(&[(1, peer(true, &[])), (3, peer(true, &[2, 3]))]);
     assert!(!view(2, &peers, 1).may_campaign());
 }
@@ -225,7 +225,7 @@ fn the_delay_between_election_attempts_doubles_up_to_a_limit() {
 }
 
 #[test]
-fn the_campaign_backoff_resets_when_a_voter_returns() {
+fn the_campaign_backoff_resets_when_an_unreachable_voter_becomes_reachable() {
     let now = Instant::now();
     let without = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let with = table(&[(1, peer(true, &[1, 2, 3])), (3, peer(true, &[1, 2, 3]))]);
@@ -279,7 +279,7 @@ fn a_voter_delays_its_campaign_if_a_preferred_replica_has_not_reported_its_log_e
 }
 
 #[test]
-fn a_node_campaigns_when_the_wait_for_peer_log_positions_times_out() {
+fn a_node_starts_an_election_even_if_a_peer_does_not_report_its_log_end_in_time() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let mut campaign = opened(now);

@@ -121,7 +121,7 @@ fn the_failure_detector_waits_longer_for_pings_after_its_own_timer_fired_late() 
 }
 
 #[test]
-fn the_failure_detector_tracks_the_longest_recent_delay_of_its_own_timer() {
+fn the_failure_detector_reports_the_longest_recent_delay_of_its_scheduled_wakeups() {
     let mut bench = Bench::linked();
     let mut delay = |ms| {
         bench.now = bench.detector.next_wake + Duration::from_millis(ms);
@@ -218,7 +218,7 @@ fn the_detector_marks_a_disconnected_peer_down_as_soon_as_a_reconnect_is_refused
 }
 
 #[test]
-fn an_outdated_connection_failure_does_not_mark_a_peer_down() {
+fn a_failed_connection_attempt_begun_before_a_disconnect_does_not_mark_the_peer_down() {
     let mut bench = Bench::linked();
     let began = bench.now;
     bench.run(5);
@@ -306,7 +306,7 @@ fn the_failure_detector_marks_a_restarted_peer_as_up_after_the_handshake() {
 }
 
 #[test]
-fn replacing_an_inbound_stream_does_not_mark_the_peer_as_disconnected() {
+fn a_peer_stays_connected_if_its_old_connection_closes_after_it_opened_a_new_one() {
     let mut bench = Bench::linked();
     bench.on(PeerEvent::Accepted { boot: BOOT });
     let effects = bench.on(PeerEvent::AcceptedLost);
@@ -315,7 +315,7 @@ fn replacing_an_inbound_stream_does_not_mark_the_peer_as_disconnected() {
 }
 
 #[test]
-fn the_failure_detector_does_not_mark_a_peer_down_after_a_local_stall() {
+fn time_that_the_local_node_spends_frozen_does_not_count_toward_the_ping_timeout() {
     let mut bench = Bench::linked();
     bench.run(200);
     bench.now += Duration::from_secs(10);
@@ -329,7 +329,7 @@ fn the_failure_detector_does_not_mark_a_peer_down_after_a_local_stall() {
 }
 
 #[test]
-fn the_detector_marks_a_silent_peer_down_one_ping_timeout_after_a_local_stall() {
+fn a_node_that_was_frozen_waits_a_full_ping_timeout_before_marking_a_peer_down() {
     let mut bench = Bench::linked();
     bench.now += Duration::from_secs(10);
     bench.ping(&[2, 3]);
@@ -341,7 +341,7 @@ fn the_detector_marks_a_silent_peer_down_one_ping_timeout_after_a_local_stall() 
 }
 
 #[test]
-fn timer_ticks_that_are_2_ms_late_do_not_extend_the_ping_timeout() {
+fn a_silent_peer_is_marked_down_on_time_even_if_every_timer_tick_is_2_ms_late() {
     let mut bench = Bench::linked();
     while bench.state().alive {
         bench.now = bench.detector.next_wake + Duration::from_millis(2);
@@ -365,7 +365,7 @@ fn an_incoming_ping_makes_the_failure_detector_send_the_next_ping_early() {
 }
 
 #[test]
-fn peers_are_tracked_independently() {
+fn a_ping_from_one_peer_does_not_prevent_a_silent_peer_from_being_marked_down() {
     let mut bench = Bench::linked();
     bench.run(200);
     bench.ping(&[2, 3]);
@@ -447,7 +447,7 @@ impl Bench {
 
 proptest! {
     #[test]
-    fn the_detector_publishes_every_change_of_the_peer_table(steps in steps()) {
+    fn the_failure_detector_publishes_every_change_in_the_state_of_a_peer(steps in steps()) {
         let mut bench = Bench::new();
         for step in steps {
             let before = bench.detector.table();

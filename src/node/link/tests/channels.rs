@@ -5,7 +5,7 @@ use futures::future::join_all;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_can_call_each_other_on_both_the_control_and_the_bulk_channel() {
+async fn a_node_answers_requests_on_each_of_the_two_connections_from_a_peer() {
     let plan = Plan::new(3);
     let nodes = plan.start_all().await;
     for channel in [Channel::Control, Channel::Bulk] {
@@ -22,7 +22,7 @@ async fn nodes_can_call_each_other_on_both_the_control_and_the_bulk_channel() {
 }
 
 #[tokio::test]
-async fn the_caller_receives_the_peers_error() {
+async fn an_rpc_that_the_peer_refuses_returns_the_peers_error_to_the_caller() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let answer = nodes[0].call(2, Channel::Control, b"refuse").await;
@@ -86,7 +86,7 @@ async fn requests_of_one_raft_group_reach_a_peer_in_send_order_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_bulk_channel_accepts_payloads_only_up_to_the_size_limit() {
+async fn a_request_between_nodes_is_rejected_only_if_its_payload_exceeds_the_size_limit() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let large = vec![3; 40 << 20];

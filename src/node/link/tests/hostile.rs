@@ -35,7 +35,7 @@ async fn a_peer_with_the_wrong_cluster_id_is_rejected_with_an_error_that_names_b
 }
 
 #[tokio::test]
-async fn a_wrong_secret_is_rejected_without_being_echoed() {
+async fn a_peer_with_the_wrong_cluster_secret_gets_an_error_that_reveals_no_secret() {
     let reason = refusal(|spec| spec.secret = "feed".repeat(16)).await;
     assert_eq!(
         reason,
@@ -53,7 +53,7 @@ async fn a_connection_to_the_wrong_node_is_rejected_with_the_expected_and_actual
 }
 
 #[tokio::test]
-async fn a_node_outside_the_cluster_spec_is_rejected() {
+async fn a_node_rejects_a_peer_connection_from_a_node_id_that_is_not_in_the_cluster() {
     let reason = refusal(|spec| spec.node = NodeId(5)).await;
     assert_eq!(reason, "node-5 is not a peer of node-1");
 }
@@ -87,7 +87,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
 
 #[tokio::test]
-async fn an_http_1_connection_is_closed() {
+async fn the_raft_port_closes_a_connection_that_sends_an_http1_request() {
     assert!(closes(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").await);
 }
 

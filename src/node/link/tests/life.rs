@@ -33,7 +33,7 @@ async fn peers_mark_a_node_down_after_it_closes_its_connections() {
 }
 
 #[tokio::test]
-async fn a_restarted_node_reconnects_with_a_new_boot_id() {
+async fn a_node_marks_a_restarted_peer_as_alive_and_exchanges_requests_with_it_again() {
     let plan = Plan::new(2);
     let mut nodes = plan.start_all().await;
     let last = nodes.pop().unwrap();
@@ -82,7 +82,7 @@ async fn a_node_reports_why_it_cannot_connect_to_a_peer() {
 }
 
 #[tokio::test]
-async fn a_node_reports_a_recent_ping_from_a_connected_peer() {
+async fn a_node_tracks_the_time_since_the_last_ping_from_a_connected_peer() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let heard = nodes[0].links.peers_and_silence()[0].2.unwrap();
@@ -90,7 +90,7 @@ async fn a_node_reports_a_recent_ping_from_a_connected_peer() {
 }
 
 #[tokio::test]
-async fn closing_or_dropping_the_links_ends_all_their_tasks() {
+async fn closing_or_dropping_the_peer_connections_of_a_node_ends_their_background_tasks() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     assert!(nodes[0].call(2, Channel::Bulk, b"hi").await.is_ok());

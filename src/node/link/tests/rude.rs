@@ -110,7 +110,7 @@ async fn a_peer_request_for_an_unknown_rpc_service_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn an_unknown_frame_kind_closes_the_connection() {
+async fn a_node_disconnects_a_peer_that_sends_a_frame_of_an_unknown_kind() {
     let mut frame = request();
     frame.kind = 99;
     assert!(
@@ -122,7 +122,7 @@ async fn an_unknown_frame_kind_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn an_unsolicited_response_closes_the_connection() {
+async fn a_node_closes_the_connection_if_a_peer_sends_an_unsolicited_response() {
     let frame = frame::reply(1, Bytes::new());
     assert!(
         RawPeer::new()
@@ -133,7 +133,7 @@ async fn an_unsolicited_response_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn an_oversized_message_closes_the_connection() {
+async fn a_node_closes_the_connection_of_a_peer_that_sends_an_oversized_message() {
     let large = Frame {
         kind: Kind::OneWay as i32,
         payload: Bytes::from(vec![0; frame::MAX_MESSAGE_BYTES + 1]),

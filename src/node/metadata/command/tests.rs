@@ -32,7 +32,7 @@ fn create_topic(image: &mut MetadataImage, topic: TopicImage) -> MetadataOutcome
 }
 
 #[test]
-fn a_topic_name_is_unique_and_reusable_after_deletion() {
+fn creating_a_topic_with_a_taken_name_fails_until_the_existing_topic_is_deleted() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 2);
     assert_eq!(
@@ -76,7 +76,7 @@ fn grow(image: &mut MetadataImage, id: TopicId, (first, count): (usize, usize)) 
 }
 
 #[test]
-fn a_topic_grows_to_the_largest_requested_partition_count() {
+fn competing_requests_to_add_partitions_leave_the_topic_with_the_largest_valid_count() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 2);
     let id = orders.id;
@@ -114,7 +114,7 @@ fn alter_configs_updates_an_existing_topic_and_rejects_an_unknown_one() {
 }
 
 #[test]
-fn the_partition_limit_counts_all_topics() {
+fn creating_a_topic_fails_if_the_cluster_would_exceed_its_total_partition_limit() {
     let mut image = MetadataImage::default();
     assert_eq!(
         create_topic(&mut image, topic("a", 3)),

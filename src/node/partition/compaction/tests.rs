@@ -19,7 +19,7 @@ use crate::protocol::records::{self, BatchBuilder, BatchHeader, Marker, Transact
 const NOW: i64 = 1_000_000;
 
 #[test]
-fn tombstones_are_kept_for_their_retention_time() {
+fn compaction_keeps_tombstones_until_delete_retention_ms_has_passed() {
     let plan = advance(CompactionPlan::default(), 10, NOW, 500);
     assert_eq!((plan.tombstones_upto, plan.next_tombstones_upto), (0, 10));
     let early = advance(plan, 20, NOW + 499, 500);
@@ -35,7 +35,7 @@ fn tombstones_are_kept_for_their_retention_time() {
 }
 
 #[test]
-fn the_age_of_a_tracked_value_resets_to_zero_when_the_value_changes() {
+fn the_compaction_lag_timer_restarts_when_the_oldest_uncompacted_offset_changes() {
     let mut field = None;
     assert_eq!(age(&mut field, Some(5), 100), 0);
     assert_eq!(age(&mut field, Some(5), 130), 30);

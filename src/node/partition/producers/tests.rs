@@ -35,7 +35,7 @@ fn a_duplicate_batch_gets_the_offset_of_the_original_batch() {
 }
 
 #[test]
-fn only_the_next_sequence_number_is_accepted_as_new() {
+fn a_batch_that_skips_a_sequence_number_is_rejected_as_out_of_order() {
     let producers = noted(&[(0, 4)]);
     assert_eq!(check(&producers, &key(5, 5)), Ok(SequenceCheck::Fresh));
     let gap = check(&producers, &key(6, 6));
@@ -43,7 +43,7 @@ fn only_the_next_sequence_number_is_accepted_as_new() {
 }
 
 #[test]
-fn the_sequence_number_check_takes_in_flight_batches_into_account() {
+fn the_next_expected_sequence_number_follows_the_last_in_flight_batch() {
     let producers = noted(&[(0, 4)]);
     let flying = [key(5, 9)];
     assert_eq!(
@@ -80,7 +80,7 @@ fn a_partition_rejects_a_sequence_gap_from_a_known_producer() {
 }
 
 #[test]
-fn a_new_epoch_fences_the_old_one_and_restarts_the_sequence() {
+fn a_new_producer_epoch_fences_the_old_epoch_and_must_start_at_sequence_zero() {
     let producers = noted(&[(0, 4)]);
     let newer = BatchKey {
         epoch: 1,
@@ -104,7 +104,7 @@ fn a_new_epoch_fences_the_old_one_and_restarts_the_sequence() {
 }
 
 #[test]
-fn sequence_numbers_wrap_around() {
+fn a_partition_accepts_producer_sequence_zero_after_i32_max() {
     let producers = noted(&[(i32::MAX - 1, i32::MAX)]);
     assert_eq!(check(&producers, &key(0, 3)), Ok(SequenceCheck::Fresh));
     assert_eq!(add(i32::MAX, 1), 0);
@@ -113,7 +113,7 @@ fn sequence_numbers_wrap_around() {
 }
 
 #[test]
-fn only_the_last_five_batches_are_deduplicated() {
+fn a_partition_remembers_the_offsets_of_only_the_last_five_batches_of_a_producer() {
     let producers = noted(&[(0, 0), (1, 1), (2, 2), (3, 3), (4, 4), (5, 5)]);
     let old = check(&producers, &key(0, 0));
     assert_eq!(old, Err(ResponseError::DuplicateSequenceNumber));
@@ -129,7 +129,7 @@ fn only_the_last_five_batches_are_deduplicated() {
 const DAY: i64 = PRODUCER_ID_EXPIRATION.as_millis() as i64;
 
 #[test]
-fn a_producer_expires_a_day_after_its_last_batch() {
+fn a_partition_expires_the_state_of_a_producer_that_has_been_idle_for_over_a_day() {
     let mut producers = ProducerTable::default();
     producers.note(&key(0, 4), 100);
     producers.set_time(DAY);
@@ -152,7 +152,7 @@ fn a_producer_expires_a_day_after_its_last_batch() {
 }
 
 #[test]
-fn a_long_cluster_downtime_does_not_expire_an_active_producer() {
+fn a_retried_batch_is_still_detected_as_a_duplicate_after_days_of_cluster_downtime() {
     let mut producers = noted(&[(0, 4)]);
     producers.set_time(DAY);
     producers.note(&key(5, 9), 105);
@@ -164,7 +164,7 @@ fn a_long_cluster_downtime_does_not_expire_an_active_producer() {
 }
 
 #[test]
-fn the_producer_table_requests_the_current_time_when_an_expiry_check_is_due() {
+fn the_producer_expiry_check_needs_a_new_timestamp_only_at_intervals() {
     assert!(!ProducerTable::default().needs_time(DAY));
     let mut producers = noted(&[(0, 4)]);
     assert!(producers.needs_time(DAY));
@@ -175,7 +175,7 @@ fn the_producer_table_requests_the_current_time_when_an_expiry_check_is_due() {
 }
 
 #[test]
-fn idle_producers_loaded_from_the_format_without_timestamps_still_expire() {
+fn idle_producer_state_expires_even_if_it_was_saved_without_timestamps() {
     let mut out = BytesMut::new();
     // Three times and offsets, and 32 bytes for transactions.
     let added = size_of::<i64>() * 3 + 32;
@@ -193,7 +193,7 @@ fn idle_producers_loaded_from_the_format_without_timestamps_still_expire() {
 }
 
 #[test]
-fn the_producer_table_round_trips() {
+fn producer_state_is_unchanged_after_encoding_and_decoding() {
     let mut producers = noted(&[(0, 4), (5, 9)]);
     producers.set_time(DAY);
     producers.note(&key(10, 10), 110);

@@ -113,14 +113,14 @@ fn survives<T: Serialize + DeserializeOwned + Debug + PartialEq>(message: &T) {
 
 proptest! {
     #[test]
-    fn append_messages_round_trip(request in append(), response in append_answer()) {
+    fn raft_append_requests_and_responses_are_unchanged_after_encoding_and_decoding(request in append(), response in append_answer()) {
         let read = decode_append(append_body(&request)).unwrap();
         prop_assert_eq!(format!("{read:?}"), format!("{request:?}"));
         survives(&response);
     }
 
     #[test]
-    fn vote_messages_round_trip(vote in vote(), last in log_id(), flag: bool, to: u64) {
+    fn vote_and_leader_transfer_messages_are_unchanged_by_encoding_and_decoding(vote in vote(), last in log_id(), flag: bool, to: u64) {
         let mut request = VoteRequest::<TypeConfig>::new(vote, last);
         request.leadership_transfer = flag;
         survives(&request);
@@ -147,7 +147,7 @@ proptest! {
     }
 
     #[test]
-    fn a_message_that_is_cut_off_or_too_long_is_refused(request in append(), more: u8) {
+    fn decoding_rejects_a_raft_append_request_with_a_missing_or_extra_byte(request in append(), more: u8) {
         let bytes = append_body(&request);
         prop_assert!(decode_append(bytes.slice(..bytes.len() - 1)).is_err());
         prop_assert!(decode_append([&bytes[..], &[more]].concat().into()).is_err());
@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn entries_are_decoded_without_copying(request in append()) {
+    fn decoding_an_append_entries_request_does_not_copy_the_entry_payloads(request in append()) {
         let bytes = append_body(&request);
         let message = bytes.as_ptr_range();
         for entry in decode_append(bytes.clone()).unwrap().entries {

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_pre_vote_is_rejected_by_a_leader_or_if_the_candidate_log_is_behind() {
+    async fn a_node_grants_a_pre_vote_only_if_it_is_not_leader_and_the_candidate_is_up_to_date() {
         let directory = directory();
         let node = SingleReplica::start(directory.path()).await;
         let group = node.partition.raft();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_recovering_voter_denies_a_pre_vote_if_the_candidate_lacks_the_lost_entries() {
+    async fn a_voter_that_lost_log_entries_denies_a_pre_vote_to_a_candidate_without_them() {
         let directory = directory();
         let node = SingleReplica::start(directory.path()).await;
         let group = node.partition.raft();

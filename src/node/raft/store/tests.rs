@@ -183,7 +183,7 @@ async fn a_snapshot_of_a_sealed_segment_is_installed() {
 }
 
 #[tokio::test]
-async fn an_entry_stream_fails_if_part_of_its_range_is_missing() {
+async fn reading_a_range_of_raft_entries_fails_if_some_are_purged_or_not_yet_appended() {
     let (_dir, mut store, _machine) = Replicas.build().await.unwrap();
     store.append(entries(), IOFlushed::noop()).await.unwrap();
     let read: Vec<Entry> = store

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn raising_bucket_limits_leaves_an_invalid_aggregation_unchanged() {
+    fn malformed_aggregation_json_is_left_unchanged_when_bucket_limits_are_raised() {
         for wrong in [
             json!(1),
             json!({ "t": 1 }),

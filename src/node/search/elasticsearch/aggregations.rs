@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_metric_without_values_renders_no_date() {
+    fn min_and_stats_aggregations_on_a_date_field_without_values_render_null_dates() {
         let asked = json!({
             "first": { "min": { "field": "_timestamp" } },
             "all": { "stats": { "field": "paid.at" } },

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_body_must_be_json() {
+    fn the_search_api_rejects_a_missing_or_non_json_content_type() {
         let types = [
             "application/json",
             "application/json; charset=utf-8",

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn table_columns_are_aligned() {
+    fn a_cat_api_table_aligns_index_names_left_and_document_counts_right() {
         let columns = ["index", "docs.count"];
         let mut with_header = rows();
         with_header.insert(0, header(&columns));

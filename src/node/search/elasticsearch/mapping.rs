@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dotted_paths_become_nested_properties() {
+    fn dotted_field_names_become_nested_properties_in_the_mapping() {
         let mut mapping = json!({});
         for name in ["a", "b.c", "b.d.e"] {
             insert(&mut mapping, name, &kind_of(FieldType::Long));

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_header_and_body_pair_is_rejected() {
+    fn a_multi_search_request_is_rejected_if_a_header_line_has_no_body_line() {
         for body in [&b""[..], b"\n", b"{}\n", b"{}\n{}\n{}\n", b"{\n{}\n"] {
             assert!(pairs(body).is_err(), "{body:?}");
         }

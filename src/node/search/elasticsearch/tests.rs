@@ -62,7 +62,7 @@ fn post(body: impl Into<Body>) -> Request<Body> {
 }
 
 #[tokio::test]
-async fn a_body_is_accepted_up_to_the_size_limit() {
+async fn the_search_api_rejects_a_request_body_over_1_mib_with_status_413() {
     assert_eq!(
         answer(post("{\"a\":1}")).await,
         (StatusCode::OK, json!({ "a": 1 }))
@@ -119,7 +119,7 @@ async fn unsupported_methods_and_paths_return_json_errors() {
 }
 
 #[tokio::test]
-async fn a_non_local_host_or_origin_is_forbidden() {
+async fn a_request_with_a_non_local_host_or_origin_header_gets_http_403() {
     for (host, origin) in [
         ("evil.example", None),
         ("localhost", Some("http://evil.example")),
@@ -140,7 +140,7 @@ async fn a_non_local_host_or_origin_is_forbidden() {
 }
 
 #[tokio::test]
-async fn a_form_encoded_body_is_rejected() {
+async fn the_search_api_rejects_a_form_encoded_request_with_status_406() {
     let mut request = post("{}");
     let form = "application/x-www-form-urlencoded".parse().expect("a type");
     request.headers_mut().insert(header::CONTENT_TYPE, form);

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_response_is_replaced_by_an_error() {
+    fn a_node_returns_an_error_instead_of_search_hits_that_exceed_4_mib() {
         let sort = vec![Some(Scalar::Text("x".repeat(1 << 20)))];
         let hit = |offset| Hit {
             offset,

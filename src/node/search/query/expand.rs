@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn the_upper_bound_of_a_prefix_sorts_after_all_its_matches() {
+    fn the_upper_bound_for_a_prefix_search_increments_the_last_byte_that_is_not_0xff() {
         assert_eq!(after(b"ab"), Some(b"ac".to_vec()));
         assert_eq!(after(b"a\xff"), Some(b"b".to_vec()));
         assert_eq!(after(b"\xff\xff"), None);

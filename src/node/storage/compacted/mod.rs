@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compacted_segment_replaces_the_segments_that_it_covers() {
+    fn a_new_compacted_segment_replaces_older_ones_that_lie_within_its_offset_range() {
         let mut view = LogView::default();
         for (number, base, end) in [(1, 0, 10), (2, 10, 20), (3, 20, 30)] {
             assert_eq!(view.compact(segment(number, base, end)), []);
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn trimming_keeps_the_last_compacted_segment_while_it_overlaps_the_raft_log() {
+    fn the_last_compacted_segment_is_not_deleted_while_it_overlaps_the_raft_log() {
         let mut view = LogView::default();
         view.compact(segment(1, 0, 10));
         view.compact(segment(2, 10, 20));

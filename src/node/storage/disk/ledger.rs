@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sync_state_of_a_file_round_trips_through_its_encoding() {
+    fn the_unsynced_byte_range_and_pending_rename_of_a_file_survive_encoding_and_decoding() {
         let slot = FileSyncState {
             path: "wal/wal-0000000000000002.log".to_owned(),
             name: NameState::RenamedFrom("wal/wal-0000000000000001.log".to_owned()),

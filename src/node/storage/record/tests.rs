@@ -52,7 +52,7 @@ fn changes() -> Vec<LogChange> {
 }
 
 #[test]
-fn every_log_change_round_trips_through_a_wal_record() {
+fn every_kind_of_wal_record_is_unchanged_after_encoding_and_decoding() {
     for change in changes() {
         let record = WalRecord {
             group: GroupId::METADATA,

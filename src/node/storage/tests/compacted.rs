@@ -223,7 +223,7 @@ fn recovery_empties_a_replicated_log_that_has_a_damaged_compacted_segment() {
 }
 
 #[test]
-fn recovery_replaces_a_damaged_segment_with_the_compacted_or_original_copy() {
+fn recovery_loses_no_data_if_either_a_segment_or_its_compacted_copy_is_damaged() {
     for (is_compacted, wanted) in [(true, expected(0, 200)), (false, expected(156, 200))] {
         let dir = tempfile::tempdir().unwrap();
         let storage = open(dir.path());

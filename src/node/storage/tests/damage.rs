@@ -193,7 +193,7 @@ fn appending_the_lost_entries_again_repairs_a_damaged_log() {
 }
 
 #[test]
-fn storage_clears_the_data_loss_flag_when_a_log_proves_complete() {
+fn a_log_is_no_longer_flagged_for_data_loss_if_it_has_every_entry_suspected_lost() {
     let old = old(Ended::Killed, 12);
     let wal = old.path("wal/wal-0000000000000001.log");
     let bytes = fs::read(&wal).unwrap();
@@ -325,7 +325,7 @@ fn recovery_reports_a_bit_flip_in_the_last_wal_batch_as_damage() {
 }
 
 #[test]
-fn a_corrupt_vote_at_the_wal_end_is_not_treated_as_a_torn_tail() {
+fn recovery_reports_a_corrupt_vote_as_damage_even_if_it_is_the_last_wal_record() {
     let old = old(Ended::Killed, 12);
     let wal = old.path("wal/wal-0000000000000001.log");
     let end = fs::read(&wal)
@@ -339,7 +339,7 @@ fn a_corrupt_vote_at_the_wal_end_is_not_treated_as_a_torn_tail() {
 }
 
 #[test]
-fn a_missing_wal_marks_all_logs_as_damaged() {
+fn recovery_marks_every_raft_log_as_damaged_if_the_write_ahead_log_is_missing() {
     let old = old(Ended::Killed, 40);
     fs::remove_dir_all(old.path("wal")).unwrap();
     assert_eq!(old.judge().len(), GROUPS as usize);
@@ -376,7 +376,7 @@ fn the_initial_wal_file_is_deleted_when_the_checkpoint_moves_to_a_later_file() {
 }
 
 #[test]
-fn recovery_reports_data_loss_if_a_purged_log_has_a_corrupt_snapshot() {
+fn recovery_reports_data_loss_if_the_snapshot_that_replaced_old_entries_is_corrupt() {
     let dir = ram_dir();
     let storage = open(dir.path());
     let (kept, purged) = (records(&storage, 0), records(&storage, 1));
@@ -473,7 +473,7 @@ proptest! {
     /// Fills several files with random bytes. Recovery must not panic, and no read may return an
     /// entry that was never written.
     #[test]
-    fn damage_to_several_files_never_yields_a_wrong_entry(
+    fn raft_entries_recovered_from_damaged_files_match_the_entries_that_were_written(
         harms in proptest::collection::vec(
             (any::<prop::sample::Index>(), 0.0..1.0_f64, prop_oneof![
                 Just(Harm::Flip), Just(Harm::Cut), Just(Harm::Garbage), Just(Harm::Zeros),

@@ -123,7 +123,7 @@ fn evict(log: &GroupLog) {
 }
 
 #[test]
-fn consumers_get_whole_batches_from_any_offset() {
+fn a_log_read_returns_whole_batches_even_if_it_starts_in_the_middle_of_one() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -200,7 +200,7 @@ fn a_lookup_by_timestamp_finds_batches_across_segments() {
 }
 
 #[test]
-fn a_truncation_rewinds_entries_offsets_and_epochs() {
+fn appends_continue_from_the_last_kept_entry_after_the_log_tail_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -226,7 +226,7 @@ fn a_truncation_rewinds_entries_offsets_and_epochs() {
 }
 
 #[test]
-fn a_batch_from_a_diverged_log_is_rejected() {
+fn append_rejects_a_replicated_batch_whose_base_offset_is_not_the_log_end_offset() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -324,7 +324,7 @@ fn recovery_recreates_missing_backup_copies_of_metadata_log_files() {
 }
 
 #[test]
-fn the_wal_rolls_over_to_new_files() {
+fn entries_written_across_several_wal_files_are_intact_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let logs: Vec<GroupLog> = (0..3).map(|n| records(&storage, n)).collect();
@@ -383,7 +383,7 @@ fn a_disk_error_fails_pending_and_later_writes() {
 }
 
 #[test]
-fn stats_count_batches_syncs_and_records() {
+fn storage_statistics_count_the_writes_syncs_and_records_of_the_write_ahead_log() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     grow(&records(&storage, 0), 10);

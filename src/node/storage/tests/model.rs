@@ -284,7 +284,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_log_matches_a_reference_model(
+    fn the_log_behaves_like_a_reference_model_under_random_operations(
         steps in proptest::collection::vec((0..3_u32, steps()), 1..60),
     ) {
         run(&steps);

@@ -111,7 +111,7 @@ fn the_power_loss_simulation_detects_each_kind_of_skipped_fsync() {
 }
 
 #[test]
-fn storage_simulates_one_power_loss_when_a_trigger_file_exists() {
+fn opening_the_storage_simulates_a_power_loss_once_if_a_power_cut_file_exists() {
     let dir = ram_dir();
     let request = dir.path().join("power-cut");
     fs::write(&request, "17\n").unwrap();

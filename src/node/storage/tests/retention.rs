@@ -70,7 +70,7 @@ fn retention_deletes_only_whole_segments_that_a_snapshot_covers() {
 }
 
 #[test]
-fn a_log_that_was_reset_to_a_snapshot_appends_from_the_snapshots_position() {
+fn a_log_reset_to_a_snapshot_appends_new_records_at_the_end_offset_of_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -179,7 +179,7 @@ fn reading_a_corrupt_snapshot_falls_back_to_the_backup_copy() {
 }
 
 #[test]
-fn recovery_empties_a_purged_log_if_the_snapshot_is_missing() {
+fn recovery_discards_the_raft_entries_that_follow_a_lost_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);
@@ -225,7 +225,7 @@ fn consumer_reads_skip_the_raft_entries_that_move_the_log_start_offset() {
 }
 
 #[test]
-fn segments_before_the_log_start_are_purged() {
+fn a_segment_can_be_deleted_once_all_its_records_are_below_the_log_start_offset() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let log = records(&storage, 0);

@@ -184,7 +184,7 @@ async fn end_txn_commits_a_transaction_at_every_api_version() {
 /// A marker task ends when the node takes no appends. The coordinator may not notice such an
 /// interruption before it is over, and has to start the task again all the same.
 #[tokio::test]
-async fn pending_markers_are_resent_after_a_brief_loss_of_leadership() {
+async fn pending_transaction_markers_are_resent_when_the_coordinator_regains_leadership() {
     let log = Arc::new(MemoryLog::default());
     log.lead(1);
     let shard = over(Arc::clone(&log));
@@ -206,7 +206,7 @@ async fn pending_markers_are_resent_after_a_brief_loss_of_leadership() {
 }
 
 #[tokio::test]
-async fn the_error_code_for_a_fenced_producer_depends_on_the_api_version() {
+async fn producer_fenced_replaces_invalid_producer_epoch_from_api_version_2_on() {
     let shard = leading();
     let old = session(&shard).await;
     session(&shard).await;
@@ -231,7 +231,7 @@ async fn add_partitions_to_txn_adds_no_partition_if_one_is_unknown() {
 }
 
 #[test]
-fn operation_not_attempted_does_not_hide_the_real_add_partitions_error() {
+fn the_first_error_of_an_add_partitions_to_txn_response_skips_operation_not_attempted() {
     let codes = [0, 55, 3]
         .map(|code| AddPartitionsToTxnPartitionResult::default().with_partition_error_code(code));
     let topic = AddPartitionsToTxnTopicResult::default().with_results_by_partition(codes.to_vec());

@@ -5,7 +5,7 @@ use ResponseError as E;
 use super::*;
 
 #[test]
-fn a_successful_transaction_goes_through_the_expected_states_in_order() {
+fn a_transaction_goes_from_empty_through_ongoing_and_prepare_commit_to_complete_commit() {
     let mut bench = Bench::new();
     let producer = bench.session();
     assert_eq!(producer.epoch, 0);
@@ -47,7 +47,7 @@ fn an_old_version_of_end_txn_does_not_bump_the_producer_epoch() {
 /// The table in Apache Kafka's coordinator: what an EndTxn gets that repeats the last one, or has
 /// the current epoch, when no transaction is open.
 #[test]
-fn the_transaction_coordinator_recognizes_a_retried_end_txn_request() {
+fn a_retried_end_txn_succeeds_only_if_it_repeats_the_original_commit_or_abort() {
     use ResponseError::{InvalidTxnState, ProducerFenced};
     // The state before, the result in the request, and the errors for a repetition and a new request.
     let rows = [
@@ -127,7 +127,7 @@ fn reinitializing_a_producer_aborts_its_open_transaction() {
 }
 
 #[test]
-fn reinitializing_a_producer_bumps_its_epoch_once() {
+fn a_retried_init_producer_id_request_does_not_bump_the_producer_epoch_again() {
     let mut bench = Bench::new();
     let first = bench.session();
     let second = bench.init(Some(first)).unwrap();
@@ -154,7 +154,7 @@ fn exhaust(bench: &mut Bench) -> Producer {
 }
 
 #[test]
-fn epoch_exhaustion_allocates_a_new_producer_id() {
+fn a_producer_gets_a_new_producer_id_when_its_epoch_reaches_the_maximum() {
     let mut bench = Bench::new();
     let last = exhaust(&mut bench);
     bench.add(last, 0).unwrap();
@@ -223,7 +223,7 @@ fn a_producer_can_write_only_to_partitions_added_to_the_open_transaction() {
 }
 
 #[test]
-fn a_transaction_that_takes_too_long_is_aborted() {
+fn the_coordinator_aborts_a_transaction_that_exceeds_its_transaction_timeout() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 0).unwrap();
@@ -314,7 +314,7 @@ fn the_coordinator_retries_a_failed_write_of_a_transaction_commit() {
 }
 
 #[test]
-fn a_transactional_id_can_be_reused_after_a_retried_expiration() {
+fn an_expired_transactional_id_can_be_reused_once_its_failed_deletion_is_retried() {
     let mut bench = Bench::new();
     bench.session();
     bench.advance(limits::ID_EXPIRATION);
@@ -382,7 +382,7 @@ fn a_new_transaction_is_rejected_while_the_previous_one_has_pending_markers() {
 }
 
 #[test]
-fn a_new_coordinator_writes_the_missing_transaction_markers() {
+fn a_new_coordinator_writes_the_markers_of_an_interrupted_transaction_commit() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 3).unwrap();

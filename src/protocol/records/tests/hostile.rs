@@ -33,7 +33,7 @@ fn around(codec: Compression, count: i32, records: &[u8]) -> Bytes {
 }
 
 #[test]
-fn each_invalid_header_field_returns_the_matching_error() {
+fn a_batch_with_an_invalid_header_field_is_rejected_with_the_error_code_for_that_field() {
     assert_eq!(refusal(&forged(16, &[1])), ResponseError::InvalidRecord);
     assert_eq!(
         refusal(&forged(21, &[0, 5])),
@@ -120,7 +120,7 @@ fn append_validation_rejects_more_than_one_batch_or_an_oversized_batch() {
 }
 
 #[test]
-fn every_truncation_and_every_flipped_bit_is_detected() {
+fn batch_validation_rejects_a_truncated_batch_or_one_with_a_flipped_bit() {
     let batch = golden::bytes(golden::SNAPPY);
     for end in 0..batch.len() {
         let cut = batch.slice(..end);
@@ -135,7 +135,7 @@ fn every_truncation_and_every_flipped_bit_is_detected() {
 }
 
 #[test]
-fn decompression_bombs_stop_at_the_size_limit() {
+fn decoding_a_batch_fails_if_it_decompresses_to_more_than_the_maximum_size() {
     let zeros = vec![0; MAX_DECOMPRESSED + 1];
     for codec in [
         Compression::Gzip,
@@ -172,7 +172,7 @@ fn batches_that_the_java_client_cannot_read_are_rejected() {
 }
 
 #[test]
-fn the_number_of_record_headers_in_a_batch_is_limited() {
+fn a_batch_with_too_many_record_headers_is_rejected() {
     let mut batch = BatchBuilder::new();
     batch.push(0, None, None, &vec![(Bytes::new(), None); (1 << 20) + 1]);
     assert_eq!(
@@ -182,7 +182,7 @@ fn the_number_of_record_headers_in_a_batch_is_limited() {
 }
 
 #[test]
-fn a_snappy_block_that_claims_gigabytes_is_refused() {
+fn decoding_rejects_a_snappy_block_that_declares_an_uncompressed_size_of_4_gib() {
     let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0];
     let bomb = around(Compression::Snappy, 1, &claim);
     assert_eq!(records(&bomb), Err(RecordError::ExpandsTooMuch));
@@ -191,7 +191,7 @@ fn a_snappy_block_that_claims_gigabytes_is_refused() {
 }
 
 #[test]
-fn malformed_records_are_rejected() {
+fn the_batch_decoder_rejects_records_with_invalid_lengths_offsets_or_headers() {
     for (why, body) in [
         ("a record of no length", vec![1]),
         ("a record longer than the batch", vec![20, 0, 0, 0, 1, 1, 0]),
@@ -237,7 +237,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn arbitrary_bytes_do_not_cause_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn parsing_arbitrary_bytes_as_a_record_batch_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let bytes = Bytes::from(bytes);
         let _ = (validate_for_append(&bytes, ROOMY), records(&bytes), split(bytes.clone()));
         for codec in CODECS {

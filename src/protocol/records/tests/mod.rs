@@ -89,7 +89,7 @@ fn golden_batches_of_every_codec_are_valid_and_decode_to_the_same_records() {
 }
 
 #[test]
-fn parsing_a_recorded_batch_header_yields_its_producer_id_epoch_and_sequence() {
+fn parsing_a_batch_header_yields_its_producer_id_epoch_and_sequence() {
     let header = BatchHeader::parse(&golden::bytes(golden::NONE)).unwrap();
     assert_eq!(header.producer_id, 4_000_000_001);
     assert_eq!((header.producer_epoch, header.base_sequence), (7, 12));
@@ -180,7 +180,7 @@ fn splitting_bytes_into_record_batches_stops_before_a_truncated_batch() {
 }
 
 #[test]
-fn an_empty_batch_of_a_compacted_log_has_no_records() {
+fn a_batch_emptied_by_compaction_is_valid_and_keeps_its_last_offset() {
     let mut batch = BytesMut::from(&golden::bytes(golden::NONE)[..HEADER_LEN]);
     batch[8..12].copy_from_slice(&49i32.to_be_bytes());
     batch[57..61].copy_from_slice(&0i32.to_be_bytes());
@@ -248,7 +248,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn built_batches_round_trip_with_every_codec(wanted in any_records()) {
+    fn a_batch_decodes_to_its_original_records_with_every_compression_codec(wanted in any_records()) {
         for codec in CODECS {
             let batch = build(BatchBuilder::new().compression(codec), &wanted);
             let header = validate_for_append(&batch, ROOMY).unwrap();

@@ -365,7 +365,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_feed_writes_the_record_number_into_json_id_fields() {
+    fn crash_test_input_records_get_their_record_number_in_the_given_json_id_fields() {
         assert_eq!(
             numbered(r#"{"a":"x","c":1}"#, &["a", "b.id", "c.id"], 7),
             r#"{"a":"7","b":{"id":7},"c":1}"#

@@ -203,7 +203,7 @@ impl Run {
 }
 
 #[test]
-fn the_checker_reports_an_undelivered_record_as_unacked() {
+fn the_checker_reports_a_record_as_unacked_if_every_attempt_to_produce_it_failed() {
     let report = run().failed("ab").failed("ab").acked("a").finds(&[Unacked]);
     assert_eq!(
         (report.clients[0].produced, report.clients[0].acked),
@@ -286,7 +286,7 @@ fn the_strict_and_allow_options_change_which_findings_fail_a_run() {
 }
 
 #[test]
-fn the_application_verdict_is_inconclusive_if_evidence_is_missing() {
+fn the_verdict_is_inconclusive_if_no_traffic_or_no_requested_fault_was_observed() {
     assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
     run().acked("a").expect("in -> out").finds(&[Undecided]);
     let unharmed = run()
@@ -325,7 +325,7 @@ fn the_report_does_not_count_a_producers_idle_time_as_an_outage() {
 }
 
 #[test]
-fn the_topic_reader_prefers_the_metadata_with_the_higher_leader_epoch() {
+fn merging_two_metadata_responses_keeps_the_partition_leader_with_the_higher_epoch() {
     use crate::client::admin::{ClusterView, PartitionView, TopicView};
     use crate::model::NodeId;
     let view = |leader, epoch| {
@@ -355,7 +355,7 @@ fn the_topic_reader_prefers_the_metadata_with_the_higher_leader_epoch() {
 }
 
 #[test]
-fn the_checker_reports_no_loss_if_the_evidence_is_incomplete() {
+fn the_checker_does_not_report_a_record_as_lost_while_its_output_may_still_appear() {
     let behind = || run().expect("in -> out").stored("in", "ab").acked("a");
     behind().finds(&[Pending]);
     behind()

@@ -81,7 +81,7 @@ fn the_checker_does_not_report_a_slow_but_progressing_application_as_stuck() {
 }
 
 #[test]
-fn the_checker_reports_a_stuck_consumer_group_if_the_committed_offset_stays_behind() {
+fn the_checker_reports_a_group_as_stuck_if_its_committed_offset_stays_below_the_log_end() {
     let sink = || run().stored("in", "ab").fetched(0, 2);
     sink().committed(1).alive_for(30).finds(&[StuckGroup]);
     sink().committed(2).alive_for(30).finds(&[]);
@@ -89,7 +89,7 @@ fn the_checker_reports_a_stuck_consumer_group_if_the_committed_offset_stays_behi
 }
 
 #[test]
-fn the_checker_reports_the_output_of_an_aborted_transaction_as_missing() {
+fn the_checker_reports_missing_output_if_the_transaction_that_wrote_it_was_aborted() {
     let with = |state| {
         fetched_two("in => out")
             .acked("a")
@@ -121,7 +121,7 @@ fn the_exactly_once_check_reports_an_output_record_with_no_matching_input() {
 }
 
 #[test]
-fn duplicate_input_ids_make_the_at_least_once_check_inconclusive() {
+fn the_at_least_once_check_is_inconclusive_if_two_input_records_have_the_same_id() {
     let with = |rule, outputs| {
         run()
             .expect(rule)
@@ -136,7 +136,7 @@ fn duplicate_input_ids_make_the_at_least_once_check_inconclusive() {
 }
 
 #[test]
-fn the_output_check_accepts_a_record_in_any_of_the_listed_destinations() {
+fn an_expect_rule_with_several_destinations_accepts_a_record_in_any_of_them() {
     let listing = || Listing {
         ids: vec!["b".into()],
         ..Listing::default()
@@ -156,7 +156,7 @@ fn the_output_check_accepts_a_record_in_any_of_the_listed_destinations() {
 }
 
 #[test]
-fn the_per_key_order_check_passes_if_an_earlier_output_is_repeated() {
+fn the_per_key_order_check_passes_if_an_application_produces_an_earlier_record_again() {
     let two_keys = || fetched_two("in -> out in order");
     let one_key =
         || two_keys().with(|run| run.log("in").batches[0].records[1].key = Some("a".into()));
@@ -208,7 +208,7 @@ fn the_checker_reports_a_loss_if_a_non_committing_consumer_skips_an_input_record
 
 /// The files are from `crash-test --report` on the services of `examples/mistakes`.
 #[test]
-fn the_checker_finds_the_known_bugs_in_recorded_librdkafka_traffic() {
+fn the_checker_finds_missing_and_repeated_output_in_recordings_of_buggy_applications() {
     let worst = |bytes: &[u8]| {
         let report = Recording::decode(bytes).unwrap().report();
         let worst = report
@@ -239,7 +239,7 @@ fn the_checker_accepts_duplicates_in_the_intermediate_topic_of_a_pipeline() {
 }
 
 #[test]
-fn the_advice_for_a_lost_record_depends_on_when_the_offset_was_committed() {
+fn the_advice_for_a_lost_record_distinguishes_offset_commits_before_and_after_a_kill() {
     let advice = |run: Run| run.finds(&[MissingOutput]).findings[0].details[1].clone();
     let behind = || fetched_two("in -> out").acked("a");
     assert!(advice(behind().committed(2).fault(APP_KILL)).starts_with("commit only after"));
@@ -247,7 +247,7 @@ fn the_advice_for_a_lost_record_depends_on_when_the_offset_was_committed() {
 }
 
 #[test]
-fn the_checker_reports_no_early_offset_commit_if_a_restarted_app_writes_the_output() {
+fn the_checker_accepts_output_after_the_offset_commit_if_the_app_was_killed_in_between() {
     let committed = || fetched_two("in -> out").committed(2);
     committed().acked("ab").finds(&[EarlyCommit]);
     committed().fault(APP_KILL).after(1).acked("ab").finds(&[]);

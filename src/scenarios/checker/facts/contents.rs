@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_value_index_merges_overlapping_ranges_of_value_ids() {
+    fn the_checker_counts_a_record_value_once_if_it_is_in_overlapping_id_ranges() {
         let runs = [(10, 5), (12, 6), (30, 1), (18, 2)];
         let values = ValueIndexMap::new(
             runs.iter()

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_offset_table_does_not_overwrite_a_record_with_a_conflicting_one() {
+    fn the_checker_keeps_the_first_record_if_it_sees_two_different_records_at_one_offset() {
         let mut offsets = ContentsByOffset::new(5, 10);
         let far = 1 << 40;
         for offset in [5, 7, far] {

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acked_record_missing_from_one_replica_is_a_violation() {
+    fn the_durability_check_fails_if_an_acked_record_is_missing_from_one_replica() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_missing_from_all_replicas_is_reported_with_evidence() {
+    fn the_report_of_a_lost_acked_record_shows_its_produce_request_and_acked_offset() {
         let reported = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acked_value_found_only_in_another_partition_is_a_violation() {
+    fn the_durability_check_fails_if_an_acked_record_is_stored_in_the_wrong_partition() {
         let mut history = HistoryBuilder::new()
             .acked(1, 0)
             .acked(2, 1)
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_detects_the_loss_of_a_record_that_was_acked_without_an_offset() {
+    fn the_check_fails_if_a_record_is_lost_after_a_duplicate_sequence_number_response() {
         let why = String::from("DuplicateSequenceNumber (46)");
         let as_in_older_histories = ProduceOutcome::Unknown {
             code: Some(46),

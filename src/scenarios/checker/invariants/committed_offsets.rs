@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_passes_if_committed_offsets_do_not_exceed_the_consumed_records() {
+    fn the_check_passes_if_a_broker_returns_the_group_offset_that_was_last_committed() {
         let history = history().event(committed(Some(1), 60));
         let history = history.event(commit(2, 70, CommitOutcome::Ok));
         assert_eq!(
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_offset_that_goes_back_is_a_violation() {
+    fn the_check_fails_if_a_broker_returns_a_group_offset_older_than_the_last_commit() {
         let forward = || history().event(commit(2, 60, CommitOutcome::Ok));
         assert_eq!(
             result(forward().event(committed(Some(1), 80))),
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checker_fails_if_an_offset_commit_moves_a_consumer_group_backward() {
+    fn the_check_fails_if_an_accepted_commit_lowers_the_offset_of_a_consumer_group() {
         let forward = || history().event(commit(2, 60, CommitOutcome::Ok));
         assert_eq!(
             result(forward().event(commit(1, 80, CommitOutcome::Ok))),
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_was_never_committed_is_a_violation() {
+    fn the_check_fails_if_a_broker_returns_a_group_offset_that_no_consumer_committed() {
         assert_eq!(
             result(history().event(committed(Some(2), 80))),
             InvariantResult::Failed
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_fails_if_offset_fetch_returns_an_uncommitted_offset() {
+    fn the_check_fails_if_a_group_offset_is_returned_for_a_rejected_or_future_commit() {
         let returned = |outcome, at| {
             let history = history().event(commit(2, 70, outcome));
             result(history.event(committed(Some(2), at)))
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn the_violation_message_says_whether_the_offset_commit_was_rejected() {
+    fn a_wrong_group_offset_report_says_whether_its_commit_was_rejected_or_never_sent() {
         let text = |history: HistoryBuilder| {
             history
                 .event(committed(Some(2), 90))

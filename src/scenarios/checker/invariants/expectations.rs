@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unexpected_node_exit_is_a_violation() {
+    fn the_check_fails_if_a_node_exits_unexpectedly() {
         let result = |history: HistoryBuilder| history.result(Invariant::NoNodeDies);
         assert_eq!(result(HistoryBuilder::new()), InvariantResult::Unknown);
         assert_eq!(
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_stall_makes_the_deadline_check_inconclusive() {
+    fn a_missed_deadline_is_inconclusive_if_the_test_machine_stalled_for_most_of_the_wait() {
         let with_delay = |length| {
             let (at, of) = (Micros(12_000_000), DelaySource::Timer);
             let missed = Expectation {

@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_high_watermark_beyond_the_records_sent_so_far_is_a_violation() {
+    fn the_check_fails_if_the_high_watermark_exceeds_the_number_of_records_sent_so_far() {
         let history = |at, high_watermark| {
             let history = HistoryBuilder::new().acked(1, 0).acked(5, 1);
             result(history.event(reported(at, high_watermark)).copies(&[1, 5]))
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_above_the_high_watermark_is_a_violation() {
+    fn the_check_fails_if_a_consumer_reads_a_record_beyond_the_high_watermark() {
         let early = Event::Read(read(0, 50, 1, &[(0, 1), (1, 2)]));
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1).event(early);
         assert_eq!(result(history), InvariantResult::Failed);

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checker_finds_the_largest_offset_known_before_each_request() {
+    fn the_checker_pairs_each_request_with_the_largest_offset_observed_before_it_started() {
         let known = |at, offset, place| KnownSince::new(Micros(at), offset, place);
         let starts = vec![(Micros(9), 2), (Micros(1), 0), (Micros(5), 1)];
         let known = vec![known(1, 7, 0), known(5, 9, 1), known(6, 8, 2)];

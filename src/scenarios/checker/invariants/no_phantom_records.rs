@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_was_never_produced_is_a_violation() {
+    fn the_check_fails_if_the_replicas_contain_a_record_that_no_producer_sent() {
         let history = HistoryBuilder::new().acked(1, 0).copies(&[1, 5]);
         assert_eq!(result(history), InvariantResult::Failed);
     }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_a_record_that_was_produced_to_another_partition_is_a_violation() {
+    fn the_check_fails_if_a_fetch_returns_a_record_produced_to_another_partition() {
         let astray = Read {
             partition: THERE,
             ..read(0, 50, 1, &[(0, 1)])
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_read_before_it_was_sent_is_a_violation() {
+    fn the_check_fails_if_a_consumer_reads_a_record_before_a_producer_sent_it() {
         let history = HistoryBuilder::new().acked(10, 0).read(0, 20, &[(0, 10)]);
         assert_eq!(result(history), InvariantResult::Failed);
     }
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_phantom_record_message_mentions_that_the_broker_rejected_the_record() {
+    fn the_checker_explains_that_a_record_found_in_the_log_was_rejected_when_produced() {
         let rejected = plain(1, 10, ProduceOutcome::Failed { code: 29 });
         let history = HistoryBuilder::new().send(rejected).copies(&[1]);
         let text = history.violation(Invariant::NoPhantomRecords).what;

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decreasing_leader_epoch_is_a_violation() {
+    fn the_check_fails_if_the_leader_epoch_decreases_within_a_partition_log() {
         let history = HistoryBuilder::new().acked(1, 0);
         assert_eq!(
             result(with_epochs(history, [2, 1])),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn fetching_the_same_record_with_two_different_leader_epochs_is_a_violation() {
+    fn the_check_fails_if_the_same_record_is_read_with_two_different_leader_epochs() {
         let with_epoch = |epoch| {
             let mut read = read(0, 50, 1, &[(0, 1)]);
             if let ReadAnswer::Records { records, .. } = &mut read.answer {
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_fails_if_a_deleted_record_had_two_leader_epochs() {
+    fn the_check_fails_if_fetches_disagree_on_the_leader_epoch_of_a_record_deleted_later() {
         let with_epochs = |epochs: [i32; 2]| {
             let mut log = copy(1, &[1, 2]);
             log.records.epochs = vec![LeaderEpochStart(1, 2)];

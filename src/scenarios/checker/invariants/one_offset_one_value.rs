@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_passes_if_each_offset_has_the_same_value_everywhere() {
+    fn the_check_passes_if_acks_fetches_and_replicas_agree_on_the_value_at_each_offset() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .read(0, 20, &[(0, 1)])
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_a_corrupt_record_at_the_offset_of_an_acked_record_is_a_violation() {
+    fn the_check_fails_if_a_fetch_returns_a_corrupt_record_in_place_of_an_acked_one() {
         let history = HistoryBuilder::new().acked(1, 0).copies(&[1]);
         let corrupt = Event::Read(unexpected(0, 50, UnexpectedKind::Corrupt));
         assert_eq!(result(history.event(corrupt)), InvariantResult::Failed);

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn two_members_owning_a_partition_in_the_same_group_generation_is_a_violation() {
+    fn the_check_fails_if_two_members_own_a_partition_in_the_same_group_generation() {
         assert_eq!(result(2, 60), InvariantResult::Passed);
         assert_eq!(result(1, 60), InvariantResult::Failed);
     }

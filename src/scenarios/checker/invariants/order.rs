@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_rewinds_its_offset_is_a_violation() {
+    fn the_order_check_fails_if_a_fetch_returns_an_offset_that_the_consumer_already_read() {
         let history = HistoryBuilder::new().acked(1, 0).acked(2, 1);
         let history = history
             .read(0, 100, &[(0, 1), (1, 2)])
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_skips_records_is_a_violation() {
+    fn the_order_check_fails_if_a_consumer_skips_records() {
         let history = || HistoryBuilder::new().acked(1, 0).acked(2, 1).acked(3, 2);
         assert_eq!(
             result(history().read(0, 100, &[(0, 1), (2, 3)])),
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_check_fails_on_a_reordered_batch_acked_without_an_offset() {
+    fn the_order_check_detects_a_reordered_batch_even_if_its_ack_has_no_offset() {
         let duplicate = ProduceOutcome::OkWithoutOffset { code: 46 };
         let history = HistoryBuilder::new().send(idempotent(1, 10, duplicate));
         let history = history.send(idempotent(2, 20, ProduceOutcome::Ok { base: 0 }));

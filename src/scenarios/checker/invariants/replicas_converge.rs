@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn any_difference_between_replicas_is_a_violation() {
+    fn the_check_fails_if_one_replica_has_different_missing_or_extra_records() {
         assert_eq!(result(with(copy(3, &[1, 3]))), InvariantResult::Failed);
         assert_eq!(result(with(copy(3, &[1]))), InvariantResult::Failed);
         assert_eq!(result(with(copy(3, &[1, 2, 3]))), InvariantResult::Failed);

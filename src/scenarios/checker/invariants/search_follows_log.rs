@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_or_duplicate_hit_in_the_final_search_is_a_violation() {
+    fn the_check_fails_if_the_final_search_misses_a_record_or_returns_it_twice() {
         assert_eq!(
             result(vec![search(Some(2), &[(0, 1)])]),
             InvariantResult::Failed
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn the_search_check_fails_on_a_hit_for_a_duplicate_or_unsent_record() {
+    fn the_check_fails_if_a_search_returns_a_record_twice_or_before_it_was_produced() {
         let early = SearchRead {
             sent: Micros(1),
             answered: Micros(2),

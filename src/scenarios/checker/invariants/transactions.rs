@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn the_atomicity_check_is_inconclusive_if_an_unacked_transaction_is_partly_read() {
+    fn atomicity_is_inconclusive_if_a_partial_read_misses_records_of_an_unacked_commit() {
         let mut history = read(first(TransactionOutcome::Committed), 200, &[0, 1]).finish();
         history.stable_reads[0].unread =
             Some(String::from("it serves records up to offset 1 only"));

@@ -463,7 +463,7 @@ fn histories() -> impl Strategy<Value = History> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
     #[test]
-    fn the_fast_checker_agrees_with_the_naive_one(history in histories()) {
+    fn the_checker_agrees_with_a_naive_reference_implementation_on_random_histories(history in histories()) {
         let report = check_history(&history);
         let failed = |invariant: &Invariant| report.invariant(*invariant).result == InvariantResult::Failed;
         let fast: BTreeSet<Invariant> = INVARIANTS.into_iter().filter(failed).collect();

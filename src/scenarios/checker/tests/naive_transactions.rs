@@ -182,7 +182,7 @@ fn change(history: &mut History, (what, place, by): (u8, usize, u8)) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
     #[test]
-    fn the_fast_checker_agrees_with_the_naive_one(
+    fn the_transaction_checks_agree_with_a_reference_implementation_on_random_histories(
         seed in any::<u64>(),
         changes in vec(any::<(u8, usize, u8)>(), 0..4),
     ) {

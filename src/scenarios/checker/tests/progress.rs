@@ -100,7 +100,7 @@ fn the_progress_check_fails_if_one_producer_stalls_on_one_partition() {
 }
 
 #[test]
-fn the_progress_check_is_inconclusive_if_a_client_stops_too_early() {
+fn the_progress_check_is_inconclusive_if_a_stalled_client_stops_before_its_deadline() {
     let unacked = acks(&[100]).send(plain(1, ms(200).0, lost()));
     assert_eq!(result(ran(unacked, PRODUCER, 300)), Unknown);
     let behind = |until| {
@@ -145,7 +145,7 @@ fn group(commits: [(u64, CommitOutcome); 2]) -> HistoryBuilder {
 }
 
 #[test]
-fn the_progress_check_passes_if_only_the_last_offset_commit_response_is_lost() {
+fn the_progress_check_accepts_an_unacked_last_offset_commit_if_the_broker_stored_it() {
     let unknown = || CommitOutcome::Unknown { why: String::new() };
     let stored = || committed(Some(2), ms(21_000).0);
     let last_lost = || group([(200, CommitOutcome::Ok), (300, unknown())]);
@@ -233,7 +233,7 @@ fn a_scenario_can_exempt_selected_clients_from_the_progress_check() {
 }
 
 #[test]
-fn the_progress_check_passes_if_a_host_stall_explains_a_long_outage() {
+fn the_progress_check_excuses_an_outage_explained_by_a_stall_of_the_test_machine() {
     let delayed = |of, at, length| {
         let (at, length) = (ms(at), ms(length));
         result(outage().event(Event::MachineDelay(MachineDelay { at, of, length })))
@@ -277,7 +277,7 @@ fn the_progress_check_fails_if_a_consumer_group_stalls() {
 }
 
 #[test]
-fn the_progress_check_is_inconclusive_if_a_required_client_did_not_run_on_a_partition() {
+fn the_progress_check_is_inconclusive_if_a_partition_lacks_a_required_producer() {
     let needing_producers = |history: HistoryBuilder| {
         let mut history = ran(history, PRODUCER, 100).finish();
         history.header.minimum.clients = vec![(ClientKind::PlainProducer, HERE.0)];
@@ -402,13 +402,13 @@ fn the_progress_check_requires_a_read_committed_consumer_on_every_replica() {
 }
 
 #[test]
-fn a_consumer_that_never_receives_the_first_acked_record_is_a_violation() {
+fn the_progress_check_fails_if_a_consumer_never_receives_the_first_acked_record() {
     let history = acks(&[100, 200]).read(1, ms(250).0, &[(1, 1)]);
     assert_eq!(result(ran(history, CONSUMER, 300)), Failed);
 }
 
 #[test]
-fn the_progress_check_tolerates_one_slow_read_after_a_consumer_dies() {
+fn the_progress_check_lets_only_the_first_read_be_late_after_a_group_member_dies() {
     let with_reads_at = |first, second| {
         let member = MemberLost {
             at: ms(0),

@@ -222,7 +222,7 @@ pub fn failed(history: &History) -> BTreeSet<Invariant> {
 }
 
 #[test]
-fn valid_histories_pass_the_transaction_invariants() {
+fn the_transaction_checks_report_no_false_violations_on_random_valid_histories() {
     for seed in 0..100 {
         let report = check_history(&clean(seed));
         for invariant in INVARIANTS {
@@ -360,7 +360,7 @@ fn transaction<'a>(
 }
 
 #[test]
-fn the_checker_detects_each_injected_transaction_violation() {
+fn the_checker_fails_a_history_that_was_edited_to_break_a_transaction_invariant() {
     for (name, invariant, spoil) in CHANGES {
         let mut spoilt = 0;
         for seed in 0..40 {

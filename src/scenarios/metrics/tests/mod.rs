@@ -242,7 +242,7 @@ fn cluster_formation_time_runs_from_the_first_node_spawn_until_the_cluster_is_re
 }
 
 #[test]
-fn the_election_time_ends_when_a_live_node_reports_the_new_partition_leader() {
+fn election_time_is_measured_from_the_kill_until_a_live_node_reports_the_new_leader() {
     let history = failover()
         .reported(110, 2, 1, 4, &[1, 2, 3])
         .reported(120, 1, 2, 5, &[2])
@@ -299,7 +299,7 @@ fn failed_requests_after_the_last_ack_count_toward_the_longest_outage() {
 }
 
 #[test]
-fn killing_a_follower_is_not_a_failover() {
+fn no_failover_time_is_measured_when_a_follower_is_killed() {
     let history = TestHistory::new()
         .reported(1, 2, 1, 4, &[1, 2, 3])
         .acks(&[10, 40], 1)
@@ -315,7 +315,7 @@ fn killing_a_follower_is_not_a_failover() {
 }
 
 #[test]
-fn the_failover_metric_identifies_the_partition_leader_by_the_latest_ack() {
+fn the_failover_metric_treats_the_node_that_acked_last_before_a_kill_as_the_leader() {
     let history = TestHistory::new()
         .reported(1, 2, 1, 4, &[1, 2, 3])
         .acks(&[10], 1)

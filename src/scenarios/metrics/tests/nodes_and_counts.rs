@@ -11,7 +11,7 @@ fn restarted() -> TestHistory {
 }
 
 #[test]
-fn a_node_has_rejoined_when_it_has_caught_up_and_is_in_the_isr() {
+fn the_rejoin_metric_measures_until_a_restarted_node_is_caught_up_and_in_the_isr() {
     let behind = restarted()
         .reported(105, 1, 1, 4, &[1, 2, 3])
         .log_end(110, 1, 40)
@@ -26,7 +26,7 @@ fn a_node_has_rejoined_when_it_has_caught_up_and_is_in_the_isr() {
 }
 
 #[test]
-fn the_rejoin_time_ends_when_the_restarted_node_rejoins() {
+fn the_rejoin_time_of_a_restarted_node_does_not_end_when_another_node_rejoins() {
     let other = restarted().milestone(120, REJOINED, Some(2));
     assert_eq!(other.measure().measured(Metric::Rejoin), None);
     let own = other.milestone(130, REJOINED, Some(3));
@@ -37,7 +37,7 @@ fn the_rejoin_time_ends_when_the_restarted_node_rejoins() {
 }
 
 #[test]
-fn node_rejoin_time_is_measured_on_an_already_running_cluster() {
+fn rejoin_time_is_measured_even_if_the_history_lacks_the_first_start_of_the_node() {
     let history = TestHistory::new()
         .node(1, 3, NodeChange::Ready)
         .exited(50, 3);

@@ -20,7 +20,7 @@ fn json_data_matches_its_snapshot() {
 }
 
 #[test]
-fn scenarios_that_were_not_run_are_reported() {
+fn the_summary_lists_a_skipped_scenario_with_the_reason_for_skipping_it() {
     let mut report = samples::report(vec![samples::scenario(&[SampleRun::good()])]);
     let text = |report: &Report| {
         let lines = summary(report).into_iter();
@@ -39,7 +39,7 @@ fn scenarios_that_were_not_run_are_reported() {
 }
 
 #[test]
-fn the_json_report_links_each_metric_to_its_events() {
+fn the_json_report_gives_the_cause_start_and_end_of_a_measured_failover() {
     let full = full(&samples::report(vec![samples::scenario(&[
         SampleRun::good(),
     ])]));
@@ -79,7 +79,7 @@ fn junit_xml_matches_its_snapshot() {
 }
 
 #[test]
-fn strings_are_escaped_in_html_and_junit() {
+fn html_and_junit_reports_escape_markup_in_topic_names() {
     let report = samples::report(vec![samples::scenario(&[SampleRun::hostile()])]);
     for text in [html(&report), junit(&report)] {
         assert_balanced(&text);
@@ -115,7 +115,7 @@ fn the_html_report_loads_no_external_resources() {
 }
 
 #[test]
-fn the_html_report_spells_out_results_such_as_pass_and_fail() {
+fn the_html_report_contains_a_text_label_for_each_kind_of_verdict() {
     let page = html(&samples::one_of_each());
     for word in ["PASS", "FAIL", "UNKNOWN", "INTERRUPTED", "Not measured"] {
         assert!(page.contains(word), "{word}");
@@ -133,7 +133,7 @@ fn the_html_report_shows_at_most_twelve_runs_of_a_scenario() {
 }
 
 #[test]
-fn an_empty_report_is_inconclusive() {
+fn a_report_without_any_scenario_runs_is_inconclusive() {
     let empty = samples::report(Vec::new());
     assert_eq!(empty.conclusion(), Conclusion::Unknown);
     assert_balanced(&html(&empty));

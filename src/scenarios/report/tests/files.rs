@@ -23,7 +23,7 @@ fn leftovers(dir: &std::path::Path) -> NodeFiles {
 }
 
 #[test]
-fn the_report_directory_has_all_output_files() {
+fn the_report_directory_contains_html_json_and_junit_reports_the_history_and_node_logs() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path().join("report");
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Failed);

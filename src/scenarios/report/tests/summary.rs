@@ -24,7 +24,7 @@ const ORIGINAL: [&str; 6] = [
 ];
 
 #[test]
-fn summary_metrics_have_a_fixed_order() {
+fn the_scenario_summary_prints_its_metrics_in_a_fixed_order() {
     let lines = lines(&ORIGINAL);
     let metrics = lines
         .iter()

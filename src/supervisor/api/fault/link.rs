@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_fault_is_rejected_with_a_reason() {
+    fn a_network_fault_with_invalid_nodes_or_an_excessive_delay_is_rejected() {
         let nodes = group(&[1, 2, 3]);
         let check = |fault: LinkFault| fault.check(&nodes).unwrap_err();
         let cut = |from, to| LinkFault::Cut { from, to };
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_have_readable_descriptions() {
+    fn a_network_fault_is_displayed_with_its_kind_and_the_affected_nodes() {
         let shown = |fault: LinkFault| fault.to_string();
         assert_eq!(
             shown(LinkFault::Cut { from: ONE, to: TWO }),

@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_recorder_stops_at_its_size_limit_and_reports_that_it_is_full() {
+    fn the_relay_stops_recording_client_traffic_once_the_recording_reaches_its_size_limit() {
         let shared = SharedRecorder::new();
         let mut recorder = shared.lock();
         recorder.connect("early");

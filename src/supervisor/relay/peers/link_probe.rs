@@ -150,7 +150,7 @@ mod tests {
     const SOON: Duration = Duration::from_millis(50);
 
     #[tokio::test]
-    async fn the_probe_returns_an_error_if_a_blocked_link_delivers_a_response() {
+    async fn confirming_a_link_cut_fails_if_a_response_still_crosses_the_link() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let probe = RelayProbe {
             edge: (NodeId(1), NodeId(2)),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_link_probe_succeeds_only_if_the_peer_responds() {
+    async fn a_connectivity_check_fails_if_the_peer_is_silent_or_refuses_the_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let silent = answers(addr, PREFACE, SOON).await.unwrap_err();

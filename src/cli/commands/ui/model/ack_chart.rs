@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_shows_an_outage_that_follows_a_low_ack_rate() {
+    fn the_chart_shows_an_outage_if_acks_slow_down_and_then_stop() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         for high in [high + 1, high + 2, high + 2, high + 2, high + 2] {
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn stopping_the_load_on_purpose_is_not_an_outage() {
+    fn the_chart_shows_no_outage_when_the_user_stops_the_producer_load() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         chart.expect_none();

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_runs_its_command_on_the_selected_node_and_shows_the_command_line() {
+    fn the_kill_and_isolate_shortcuts_act_on_the_selected_node() {
         let mut model = model(Ownership::Theirs);
         press(&mut model, KeyCode::Down);
         let kill = command(press_char(&mut model, 'k'));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_action_of_the_pause_and_restart_keys_depends_on_the_node_state() {
+    fn the_pause_key_resumes_a_paused_node_and_the_restart_key_starts_an_exited_one() {
         let mut model = model(Ownership::Theirs);
         let mut status = cluster();
         let words = |model: &Model, key| model.node_command(key).unwrap().words();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_can_be_typed_applied_and_cleared() {
+    fn enter_applies_an_edit_of_the_log_filter_and_escape_discards_it() {
         let mut model = model(Ownership::Theirs);
         for key in "/abk".chars() {
             assert_eq!(press_char(&mut model, key), None, "no node is killed");
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dashboard_ignores_a_shortcut_key_on_release_or_with_ctrl_or_alt() {
+    fn the_dashboard_ignores_key_releases_and_shortcuts_pressed_with_ctrl_or_alt() {
         let mut model = model(Ownership::Theirs);
         let key = |modifiers| KeyEvent::new(KeyCode::Char('k'), modifiers);
         assert_eq!(model.press(key(KeyModifiers::CONTROL)), None);

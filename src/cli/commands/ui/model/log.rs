@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_filtered_by_pattern_and_node() {
+    fn the_log_pane_shows_only_lines_that_match_the_filter_text_and_the_selected_node() {
         let mut pane = LogPane::default();
         assert!(pane.add(vec![line(1, "INFO up"), line(2, "ERROR down")]));
         pane.set_filter("err");
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_regex_is_flagged_and_hides_no_lines() {
+    fn an_invalid_regex_in_the_log_filter_is_marked_invalid_and_hides_no_lines() {
         let mut pane = LogPane::default();
         pane.add(vec![line(1, "one")]);
         pane.set_filter("(o");

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_with_the_highest_term_is_shown() {
+    fn the_dashboard_shows_the_leader_with_the_higher_term_if_two_nodes_claim_a_partition() {
         let mut old = partition("t", 0, 1, 7);
         old.role = ReplicaRole::Leader;
         let mut new = partition("t", 0, 2, 9);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn internal_topics_come_last() {
+    fn the_dashboard_lists_internal_topics_after_user_topics() {
         let internal = partition("__consumer_offsets", 0, 1, 7);
         let rows = rows(&[node(1, vec![internal, partition("orders", 0, 1, 1)])]);
         let names: Vec<&str> = rows.iter().map(|row| row.name.as_str()).collect();

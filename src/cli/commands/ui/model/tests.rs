@@ -42,7 +42,7 @@ fn the_dashboard_does_not_redraw_if_its_state_is_unchanged() {
 }
 
 #[test]
-fn the_partition_table_marks_the_replicas_of_a_node_that_stops_responding() {
+fn the_partition_table_shows_the_replicas_of_an_unresponsive_node_as_silent() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     assert_eq!(model.rows[0].cells[0], ReplicaCell::Leader);
@@ -57,7 +57,7 @@ fn the_partition_table_marks_the_replicas_of_a_node_that_stops_responding() {
 }
 
 #[test]
-fn the_partition_table_drops_data_from_an_exited_node() {
+fn the_dashboard_removes_the_partition_rows_reported_by_a_node_when_it_exits() {
     let mut model = met(Ownership::Theirs);
     model.apply(sample(7));
     let mut status = cluster();
@@ -93,7 +93,7 @@ fn the_dashboard_shows_connecting_while_a_new_cluster_is_being_launched() {
 }
 
 #[test]
-fn the_event_list_is_bounded() {
+fn the_dashboard_keeps_only_a_fixed_number_of_cluster_events() {
     let mut model = met(Ownership::Theirs);
     for _ in 0..EVENTS + 5 {
         let event = Box::new(ClusterEvent::Stopped);

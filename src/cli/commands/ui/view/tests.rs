@@ -336,7 +336,7 @@ fn control_characters_in_the_log_pane_are_escaped() {
 }
 
 #[test]
-fn an_outage_is_drawn_with_its_own_symbol() {
+fn the_dashboard_draws_crosses_in_the_ack_chart_during_an_outage() {
     let picture = picture(&killed(), LARGE);
     let acks = picture
         .lines()

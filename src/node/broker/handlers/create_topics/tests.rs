@@ -46,7 +46,7 @@ fn refused(topic: CreatableTopic) -> (i16, String) {
 }
 
 #[test]
-fn encodes_at_every_version() {
+fn the_create_topics_response_can_be_encoded_in_every_api_version() {
     let mut fixture = Fixture::new();
     fixture.topic("a", 2);
     let request = CreateTopicsRequest::default().with_topics(vec![topic("a"), topic("b")]);
@@ -123,7 +123,7 @@ fn invalid_partition_counts_and_replication_factors_are_rejected() {
 }
 
 #[test]
-fn the_partition_limit_counts_all_topics_of_a_request() {
+fn create_topics_rejects_the_second_topic_if_both_together_exceed_max_partitions() {
     let (code, message) = refused(topic("a").with_num_partitions(991));
     assert_eq!(code, 37);
     assert!(message.contains("would make 1001"), "{message}");
@@ -147,7 +147,7 @@ fn create_topics_rejects_unknown_and_invalid_configs() {
 }
 
 #[test]
-fn replica_assignments_must_be_complete_and_valid() {
+fn create_topics_rejects_an_incomplete_or_invalid_replica_assignment() {
     let new = plan_one(assigned(&[(1, &[3, 1]), (0, &[2, 3])])).unwrap();
     let [first, second] = [vec![NodeId(2), NodeId(3)], vec![NodeId(3), NodeId(1)]];
     assert_eq!(new.assignments, Some(vec![first, second]));

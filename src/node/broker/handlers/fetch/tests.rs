@@ -70,7 +70,7 @@ fn hint() -> Option<LeaderHint> {
 }
 
 #[test]
-fn encodes_at_every_version() {
+fn the_fetch_response_can_be_encoded_in_every_api_version() {
     encodes_at_all_versions(ApiKey::Fetch, |version| {
         let request = asks(3);
         let committed = request.clone().with_isolation_level(1);
@@ -88,7 +88,7 @@ fn encodes_at_every_version() {
 }
 
 #[test]
-fn topics_are_identified_by_name_or_id_depending_on_the_version() {
+fn a_fetch_response_has_topic_ids_instead_of_topic_names_from_version_13() {
     let request = asks(3);
     let by_name = respond::respond(12, &request, answers(), |_, _| None);
     assert_eq!(by_name.responses[0].topic.as_str(), "a");
@@ -174,7 +174,7 @@ fn the_response_has_the_offsets_or_the_error_of_each_partition() {
 }
 
 #[test]
-fn a_fetch_response_has_a_leader_hint_only_for_leadership_errors() {
+fn a_fetch_response_names_the_current_leader_only_for_leadership_errors() {
     let named = |error, hint: Option<LeaderHint>| {
         let response = respond::respond(16, &asks(1), vec![Err(error)], |_, _| hint.clone());
         let leader = &response.responses[0].partitions[0].current_leader;
@@ -231,7 +231,7 @@ fn a_fetch_truncated_by_max_bytes_does_not_wait_for_min_bytes() {
 }
 
 #[test]
-fn min_bytes_is_capped_at_the_response_size_limit() {
+fn a_fetch_returns_once_max_bytes_is_reached_even_if_min_bytes_is_larger() {
     let request = asks(1).with_min_bytes(i32::MAX).with_max_bytes(50);
     assert!(is_complete(&request, &[Ok(found(batch(5, 1), 6))]));
 }
@@ -263,7 +263,7 @@ fn a_fetch_reads_no_more_partitions_once_a_batch_does_not_fit_in_the_response() 
 }
 
 #[test]
-fn a_client_with_a_diverged_log_gets_the_diverging_epoch() {
+fn a_fetch_past_the_end_of_its_last_fetched_epoch_returns_where_the_logs_diverge() {
     let requested = FetchPartition::default().with_fetch_offset(10);
     let judge = |epoch, end: (i32, i64)| {
         let requested = requested.clone().with_last_fetched_epoch(epoch);
@@ -277,7 +277,7 @@ fn a_client_with_a_diverged_log_gets_the_diverging_epoch() {
 }
 
 #[test]
-fn the_fetch_wait_time_is_capped() {
+fn the_max_wait_ms_of_a_fetch_is_capped_at_the_connection_idle_timeout() {
     let wait = |millis| wait_of(&FetchRequest::default().with_max_wait_ms(millis));
     assert_eq!(wait(-1), Duration::ZERO);
     assert_eq!(wait(500), Duration::from_millis(500));

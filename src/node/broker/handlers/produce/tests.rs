@@ -81,7 +81,7 @@ fn outcomes() -> TopicResults {
 }
 
 #[test]
-fn encodes_at_every_version() {
+fn the_produce_response_can_be_encoded_in_every_api_version() {
     let fixture = Fixture::new();
     encodes_at_all_versions(ApiKey::Produce, |version| {
         vec![
@@ -159,7 +159,7 @@ fn produce_rejects_acks_other_than_0_1_and_all() {
 }
 
 #[test]
-fn a_valid_batch_is_kept_unchanged() {
+fn produce_validation_does_not_modify_a_valid_batch() {
     let batch = batch_at(&[NOW, NOW + 1]);
     let checked = check_with(VALIDATOR, batch.clone(), &[]).unwrap();
     assert_eq!(checked, batch);
@@ -202,7 +202,7 @@ fn produce_accepts_zstd_batches_only_from_version_7() {
 }
 
 #[test]
-fn transactional_batches_need_a_transactional_id() {
+fn a_transactional_batch_is_rejected_if_the_request_has_no_transactional_id() {
     let batch = build(
         BatchBuilder::new().producer(1, 0, 0).transactional(),
         &[NOW],
@@ -218,7 +218,7 @@ fn transactional_batches_need_a_transactional_id() {
 }
 
 #[test]
-fn batches_get_the_compression_of_the_topic() {
+fn a_produced_batch_is_recompressed_to_the_compression_type_of_the_topic() {
     let plain = batch_at(&[NOW, NOW + 1]);
     let compress = |name| check_with(VALIDATOR, plain.clone(), &[("compression.type", name)]);
     assert_eq!(compress("producer").unwrap(), plain);
@@ -274,7 +274,7 @@ fn a_missing_max_timestamp_is_computed_from_the_records() {
 }
 
 #[test]
-fn timestamps_outside_the_configured_bounds_are_rejected() {
+fn produce_rejects_record_timestamps_too_far_in_the_past_or_future() {
     assert_eq!(code(batch_at(&[NOW + 3_600_000]), &[]), 0);
     assert_eq!(code(batch_at(&[NOW + 3_600_001]), &[]), 32);
     assert_eq!(code(batch_at(&[0]), &[]), 0);
@@ -289,13 +289,13 @@ fn timestamps_outside_the_configured_bounds_are_rejected() {
 }
 
 #[test]
-fn unknown_server_error_is_mapped_to_not_leader() {
+fn a_producer_receives_not_leader_in_place_of_unknown_server_error() {
     assert_eq!(to_client_error(ResponseError::UnknownServerError).code(), 6);
     assert_eq!(to_client_error(ResponseError::NotEnoughReplicas).code(), 19);
 }
 
 #[test]
-fn a_batch_must_have_the_records_that_its_header_claims() {
+fn produce_rejects_a_batch_with_fewer_records_than_its_header_declares() {
     /// The position of the last offset delta, and that of the record count.
     const CLAIMS: [(usize, i32); 2] = [(23, (1 << 20) - 1), (57, 1 << 20)];
     for codec in [Compression::None, Compression::Gzip, Compression::Zstd] {

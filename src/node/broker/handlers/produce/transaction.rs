@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_verifies_only_partitions_that_are_new_to_the_transaction() {
+    fn produce_asks_the_coordinator_to_verify_only_partitions_new_to_the_transaction() {
         let lost = Err(ResponseError::NotLeaderOrFollower);
         let (mut guards, question) = take_guards(&request(&[7, 7, 7]), |_, index, producer| {
             assert_eq!(producer, 7);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn transaction_errors_are_translated_for_older_produce_versions() {
+    fn older_produce_versions_get_the_older_equivalent_of_a_transaction_error_code() {
         let busy = ResponseError::ConcurrentTransactions;
         assert_eq!(client_error(11, busy), ResponseError::NotEnoughReplicas);
         assert_eq!(client_error(12, busy), busy);

@@ -27,7 +27,7 @@ fn encodes(message: &impl Encodable, version: i16) {
 }
 
 #[tokio::test]
-async fn describe_groups_works_at_every_api_version() {
+async fn describe_groups_returns_group_state_and_members_in_every_api_version() {
     let stage = stage().await;
     stage.settle_member().await;
     for version in 0..=6 {
@@ -90,7 +90,7 @@ async fn list_groups_returns_coordinator_load_in_progress_while_a_coordinator_is
 }
 
 #[tokio::test]
-async fn groups_are_deleted_at_every_version() {
+async fn a_consumer_group_can_be_deleted_with_every_version_of_delete_groups() {
     for version in 0..=2 {
         let stage = stage().await;
         let request = || DeleteGroupsRequest::default().with_groups_names(vec![group("g")]);

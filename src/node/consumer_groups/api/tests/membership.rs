@@ -143,7 +143,7 @@ async fn a_restarted_static_member_can_rejoin_with_join_group_v5_and_later() {
 }
 
 #[tokio::test]
-async fn invalid_join_requests_are_rejected() {
+async fn join_group_rejects_invalid_ids_session_timeouts_and_protocol_lists() {
     let stage = Stage::leading();
     let long = || StrBytes::from_string("x".repeat(limits::GROUP_ID + 1));
     let cases = [
@@ -194,7 +194,7 @@ async fn invalid_join_requests_are_rejected() {
 }
 
 #[tokio::test]
-async fn a_long_client_id_is_truncated_at_a_character_boundary() {
+async fn join_group_with_a_long_non_ascii_client_id_keeps_the_member_id_within_its_size_limit() {
     let stage = Stage::leading();
     let client = ClientIdentity {
         id: &"ü".repeat(1000),
@@ -206,7 +206,7 @@ async fn a_long_client_id_is_truncated_at_a_character_boundary() {
 }
 
 #[tokio::test]
-async fn sync_group_returns_the_assignment_at_every_version() {
+async fn sync_group_returns_the_member_assignment_in_every_api_version() {
     for version in versions(ApiKey::SyncGroup) {
         let stage = Stage::leading();
         let member = enter(&stage, 3).await;
@@ -226,7 +226,7 @@ async fn sync_group_returns_the_assignment_at_every_version() {
 }
 
 #[tokio::test]
-async fn a_heartbeat_is_answered_at_every_version() {
+async fn heartbeat_accepts_only_known_members_in_every_api_version() {
     let stage = Stage::leading();
     let member = settle(&stage).await;
     for version in versions(ApiKey::Heartbeat) {
@@ -279,7 +279,7 @@ async fn leave_group_removes_a_member_at_every_api_version() {
 }
 
 #[tokio::test]
-async fn a_non_coordinator_returns_an_error_at_every_version() {
+async fn group_membership_requests_to_the_wrong_broker_return_not_coordinator() {
     let away = || Err(ResponseError::NotCoordinator);
     let code = ResponseError::NotCoordinator.code();
     for version in versions(ApiKey::JoinGroup) {
@@ -307,7 +307,7 @@ async fn a_non_coordinator_returns_an_error_at_every_version() {
 }
 
 #[tokio::test]
-async fn heartbeat_and_sync_do_not_return_coordinator_load_in_progress() {
+async fn a_loading_coordinator_does_not_return_load_in_progress_for_heartbeat_or_sync_group() {
     let stage = Stage::leading();
     stage.commit_one().await;
     stage.lose_reads();

@@ -154,7 +154,7 @@ fn positions(response: &OffsetFetchResponse) -> Vec<(i32, i64, i32, String)> {
 }
 
 #[tokio::test]
-async fn committed_offsets_are_fetched_at_every_version() {
+async fn offset_fetch_returns_the_committed_offsets_in_every_api_version() {
     let stage = Stage::leading();
     for (at, version) in versions(ApiKey::OffsetCommit).enumerate() {
         let offset = at as i64;
@@ -201,7 +201,7 @@ async fn a_recreated_topic_has_no_committed_consumer_offsets() {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_has_no_offsets() {
+async fn offset_fetch_returns_no_committed_offset_for_a_deleted_topic() {
     let stage = Stage::leading();
     commit_at(&stage, 9, commit_request(vec![partition(1, 100)])).await;
     let one = (9, fetch_request(9, Some(vec![1])));
@@ -210,7 +210,7 @@ async fn a_deleted_topic_has_no_offsets() {
 }
 
 #[tokio::test]
-async fn an_unknown_group_has_no_offsets() {
+async fn offset_fetch_returns_offset_minus_one_for_an_unknown_group() {
     let stage = Stage::leading();
     for version in versions(ApiKey::OffsetFetch) {
         let response = fetch_at(&stage, version, fetch_request(version, Some(vec![0]))).await;
@@ -239,7 +239,7 @@ async fn offset_commit_stores_the_valid_partitions_of_a_partly_invalid_request()
 }
 
 #[tokio::test]
-async fn null_offset_metadata_is_stored_as_empty() {
+async fn an_offset_committed_with_null_metadata_is_fetched_with_an_empty_metadata_string() {
     let stage = Stage::leading();
     let partition = partition(0, 1).with_committed_metadata(None);
     commit_at(&stage, 9, commit_request(vec![partition])).await;
@@ -261,7 +261,7 @@ async fn an_offset_commit_by_a_member_of_an_unknown_consumer_group_is_rejected()
 }
 
 #[tokio::test]
-async fn a_non_coordinator_returns_an_error_at_every_version() {
+async fn offset_fetch_and_offset_commit_on_the_wrong_broker_return_not_coordinator() {
     let code = ResponseError::NotCoordinator.code();
     for version in versions(ApiKey::OffsetFetch) {
         let away = |_: &str| CoordinatorLookup::<MemoryLog>::Err(ResponseError::NotCoordinator);

@@ -7,7 +7,7 @@ use crate::model::NodeId;
 use crate::node::coordinator::find::{coordinator, missing, response};
 
 #[test]
-fn find_coordinator_returns_the_endpoint_at_every_version() {
+fn the_find_coordinator_response_has_the_node_id_host_and_port_in_every_api_version() {
     for version in versions(ApiKey::FindCoordinator) {
         let found = coordinator(NodeId(2), 9192);
         let response = response(version, vec![text("g")], vec![found]);
@@ -29,7 +29,7 @@ fn find_coordinator_returns_the_endpoint_at_every_version() {
 }
 
 #[test]
-fn find_coordinator_encodes_coordinator_not_available_at_every_version() {
+fn a_coordinator_not_available_response_can_be_encoded_in_every_api_version() {
     for version in versions(ApiKey::FindCoordinator) {
         let error = missing(ResponseError::CoordinatorNotAvailable, "no leader");
         let response = response(version, vec![text("g")], vec![error]);

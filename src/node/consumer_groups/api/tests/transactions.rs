@@ -85,7 +85,7 @@ fn end_of(producer_id: i64, stage: &Stage, result: TransactionResult) {
 }
 
 #[tokio::test]
-async fn offsets_are_visible_when_their_transaction_is_committed() {
+async fn offset_fetch_returns_a_transactional_offset_only_after_its_transaction_commits() {
     for version in versions(ApiKey::TxnOffsetCommit) {
         let stage = Stage::leading();
         assert_eq!(commit(&stage, (version, request(5)), Ok(())).await, 0);
@@ -100,7 +100,7 @@ async fn offsets_are_visible_when_their_transaction_is_committed() {
 }
 
 #[tokio::test]
-async fn a_new_coordinator_restores_open_transactions_from_the_log() {
+async fn a_new_group_coordinator_restores_the_pending_offsets_of_an_open_transaction() {
     let stage = Stage::leading();
     assert_eq!(commit(&stage, (3, request(5)), Ok(())).await, 0);
     let second = Stage::over(Arc::clone(&stage.log));
@@ -112,7 +112,7 @@ async fn a_new_coordinator_restores_open_transactions_from_the_log() {
 }
 
 #[tokio::test]
-async fn a_later_plain_offset_commit_overrides_a_transactional_one() {
+async fn a_non_transactional_offset_commit_overrides_an_earlier_transactional_one() {
     let stage = Stage::leading();
     assert_eq!(commit(&stage, (3, request(5)), Ok(())).await, 0);
     stage.commit_one().await;
@@ -125,7 +125,7 @@ async fn a_later_plain_offset_commit_overrides_a_transactional_one() {
 }
 
 #[tokio::test]
-async fn the_last_written_consumer_offset_wins_when_two_transactions_overlap() {
+async fn the_later_txn_offset_commit_wins_regardless_of_which_transaction_commits_first() {
     for order in [[PRODUCER, OTHER], [OTHER, PRODUCER]] {
         let stage = Stage::leading();
         let later = request(9).with_producer_id(ProducerId(OTHER));

@@ -214,7 +214,7 @@ impl Bench {
 }
 
 #[test]
-fn an_offset_is_visible_only_after_it_is_stored() {
+fn a_committed_group_offset_can_be_fetched_only_after_it_is_written_to_the_log() {
     let mut bench = Bench::new();
     let request = bench.commit_to("g", "t", 0, 5);
     assert_eq!(bench.offset("g", "t", 0), None);
@@ -225,7 +225,7 @@ fn an_offset_is_visible_only_after_it_is_stored() {
 }
 
 #[test]
-fn an_offset_is_not_visible_after_its_write_fails() {
+fn an_offset_commit_has_no_effect_if_the_coordinator_fails_to_write_it_to_the_log() {
     let mut bench = Bench::new();
     let request = bench.commit_to("g", "t", 0, 5);
     bench.store(Err(ResponseError::CoordinatorNotAvailable));
@@ -268,7 +268,7 @@ fn the_coordinator_restores_groups_and_offsets_when_it_reloads_its_log() {
 }
 
 #[test]
-fn session_timeouts_restart_when_the_coordinator_reloads() {
+fn member_session_timeouts_restart_when_the_coordinator_loads_a_group_from_its_log() {
     let mut bench = Bench::new();
     bench.stable("g");
     bench.effects.now.at += Duration::from_mins(1);
@@ -336,7 +336,7 @@ fn a_group_keeps_its_offsets_if_its_deletion_cannot_be_stored() {
 }
 
 #[test]
-fn requests_to_an_unknown_group_are_rejected() {
+fn the_coordinator_rejects_member_heartbeats_and_offset_commits_for_an_unknown_group() {
     let mut bench = Bench::new();
     assert_eq!(bench.heartbeat("g", 1), Err(ResponseError::UnknownMemberId));
     let request = bench.request();
@@ -381,7 +381,7 @@ fn the_coordinator_rejects_an_oversized_offset_commit() {
 }
 
 #[test]
-fn an_offset_commit_without_offsets_succeeds_without_a_log_write() {
+fn an_empty_offset_commit_request_succeeds_and_writes_nothing_to_the_log() {
     let mut bench = Bench::new();
     let request = bench.request();
     let commit = OffsetCommit {
@@ -398,7 +398,7 @@ fn an_offset_commit_without_offsets_succeeds_without_a_log_write() {
 }
 
 #[test]
-fn total_member_metadata_across_groups_is_limited() {
+fn join_group_fails_if_the_member_metadata_of_all_groups_would_exceed_the_size_limit() {
     let mut bench = Bench::new();
     let join = |request, bytes| JoinRequest {
         request,
@@ -435,7 +435,7 @@ fn total_member_metadata_across_groups_is_limited() {
 }
 
 #[test]
-fn recent_offsets_and_those_of_an_active_group_do_not_expire() {
+fn committed_offsets_do_not_expire_before_the_offset_retention_period_ends() {
     let mut bench = Bench::new();
     bench.stable("g");
     let request = bench.request();
@@ -479,7 +479,7 @@ fn an_active_coordinator_skips_group_metadata_records_during_log_replay() {
 }
 
 #[test]
-fn one_timer_queue_serves_all_groups() {
+fn the_coordinator_expires_members_of_two_groups_each_at_its_own_session_timeout() {
     let mut bench = Bench::new();
     bench.stable("a");
     bench.pass(Duration::from_secs(5));

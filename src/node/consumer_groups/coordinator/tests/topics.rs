@@ -47,7 +47,7 @@ fn offsets_of_deleted_and_recreated_topics_are_purged() {
 }
 
 #[test]
-fn purging_stale_offsets_keeps_a_pending_offset_commit_for_a_recreated_topic() {
+fn removing_the_offsets_of_a_deleted_topic_keeps_a_new_commit_for_the_recreated_topic() {
     let mut bench = Bench::new();
     let [before, after] = [0; 2].map(|_| TopicId::random());
     bench.commit_for(before, "t", 100);
@@ -60,7 +60,7 @@ fn purging_stale_offsets_keeps_a_pending_offset_commit_for_a_recreated_topic() {
 }
 
 #[test]
-fn offset_cleanup_keeps_the_pending_offsets_of_an_open_transaction() {
+fn purging_the_offsets_of_a_recreated_topic_keeps_a_pending_transactional_offset() {
     let (mut bench, mut other) = (Bench::new(), Bench::new());
     let [before, after] = [0; 2].map(|_| TopicId::random());
     bench.commit_for(before, "t", 100);
@@ -85,7 +85,7 @@ fn offset_cleanup_keeps_the_pending_offsets_of_an_open_transaction() {
 }
 
 #[test]
-fn offset_cleanup_fills_in_the_topic_id_of_offsets_stored_without_one() {
+fn an_offset_committed_without_a_topic_id_is_kept_until_its_topic_is_recreated() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 7);
     bench.store_all();

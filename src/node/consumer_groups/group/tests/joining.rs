@@ -31,7 +31,7 @@ fn the_first_join_of_a_dynamic_member_gets_member_id_required() {
 }
 
 #[test]
-fn an_unused_pending_member_id_expires() {
+fn a_new_member_id_expires_if_no_join_uses_it_within_the_session_timeout() {
     let mut bench = Bench::new();
     let first = JoinRequest {
         version: 4,
@@ -47,7 +47,7 @@ fn an_unused_pending_member_id_expires() {
 }
 
 #[test]
-fn a_second_member_triggers_a_rebalance() {
+fn a_second_member_joining_a_stable_group_triggers_a_rebalance() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     assert_eq!(bench.joined(b), None);
@@ -75,7 +75,7 @@ fn many_members_that_join_at_once_end_up_in_one_generation() {
 }
 
 #[test]
-fn the_join_phase_waits_for_pending_member_ids() {
+fn a_rebalance_waits_for_a_new_consumer_to_rejoin_with_its_assigned_member_id() {
     let mut bench = Bench::stable(&["a"]);
     let id_only = JoinRequest {
         version: 4,
@@ -90,7 +90,7 @@ fn the_join_phase_waits_for_pending_member_ids() {
 }
 
 #[test]
-fn the_initial_rebalance_delay_waits_for_more_members() {
+fn a_second_joining_member_extends_the_initial_rebalance_delay() {
     let delay = Duration::from_secs(3);
     let mut bench = Bench::with_delay(delay);
     let a = bench.join(newcomer("a"));
@@ -104,7 +104,7 @@ fn the_initial_rebalance_delay_waits_for_more_members() {
 }
 
 #[test]
-fn new_members_cannot_extend_the_initial_delay_beyond_the_rebalance_timeout() {
+fn a_steady_arrival_of_new_members_cannot_postpone_the_first_rebalance_forever() {
     let mut bench = Bench::with_delay(Duration::from_secs(3));
     let first = bench.join(newcomer("m00"));
     for number in 1..40 {
@@ -115,7 +115,7 @@ fn new_members_cannot_extend_the_initial_delay_beyond_the_rebalance_timeout() {
 }
 
 #[test]
-fn members_that_do_not_rejoin_in_time_are_removed() {
+fn members_that_do_not_rejoin_within_the_rebalance_timeout_are_removed() {
     let mut bench = Bench::stable(&["a", "b", "c"]);
     let d = bench.join(newcomer("d"));
     let a = bench.join(member("a"));
@@ -152,7 +152,7 @@ fn a_rebalance_replaces_a_consumer_group_leader_that_does_not_rejoin() {
 }
 
 #[test]
-fn the_most_preferred_common_assignment_strategy_is_chosen() {
+fn the_group_chooses_the_assignment_strategy_that_most_members_prefer() {
     let mut bench = Bench::new();
     let offering = |id: &str, names: &[&str]| JoinRequest {
         protocols: offers(names),
@@ -172,7 +172,7 @@ fn the_most_preferred_common_assignment_strategy_is_chosen() {
 }
 
 #[test]
-fn a_member_without_a_common_protocol_is_rejected() {
+fn a_group_rejects_a_member_with_an_incompatible_assignor_or_protocol_type() {
     let mut bench = Bench::stable(&["a"]);
     let other_strategy = JoinRequest {
         protocols: offers(&["sticky"]),
@@ -251,7 +251,7 @@ fn a_repeated_join_group_request_replaces_the_pending_request() {
 }
 
 #[test]
-fn group_size_is_limited() {
+fn joining_a_full_group_fails_with_group_max_size_reached() {
     let mut bench = Bench::new();
     for number in 0..limits::MEMBERS {
         let id_only = JoinRequest {

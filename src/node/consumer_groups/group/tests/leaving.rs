@@ -40,14 +40,14 @@ fn the_generation_id_keeps_increasing_after_the_group_was_empty() {
 }
 
 #[test]
-fn an_unknown_member_cannot_leave() {
+fn leave_group_from_a_non_member_fails_with_unknown_member_id() {
     let mut bench = Bench::stable(&["a"]);
     assert_eq!(bench.leave("x"), Err(ResponseError::UnknownMemberId));
     assert_eq!(bench.leave(""), Err(ResponseError::UnknownMemberId));
 }
 
 #[test]
-fn the_join_phase_completes_when_the_last_pending_member_leaves() {
+fn a_rebalance_stops_waiting_for_a_new_member_that_leaves_before_it_finishes_joining() {
     let mut bench = Bench::stable(&["a"]);
     let id_only = JoinRequest {
         version: 4,
@@ -103,7 +103,7 @@ fn a_group_becomes_empty_when_all_sessions_expire() {
 }
 
 #[test]
-fn a_member_waiting_in_the_join_phase_needs_no_heartbeat() {
+fn a_member_does_not_expire_while_it_waits_for_its_join_group_response() {
     let mut bench = Bench::stable(&["a", "b"]);
     let a = bench.join(member("a"));
     bench.live(&["b"], SESSION * 3);
@@ -138,7 +138,7 @@ fn a_group_leader_that_times_out_before_sync_group_is_replaced() {
 }
 
 #[test]
-fn members_that_never_sync_are_dropped() {
+fn a_member_is_removed_if_it_sends_no_sync_group_within_the_rebalance_timeout() {
     let mut bench = Bench::stable(&["a"]);
     let b = bench.join(newcomer("b"));
     bench.join(member("a"));

@@ -17,7 +17,7 @@ fn pair() -> Bench {
 }
 
 #[test]
-fn a_static_member_joins_without_first_getting_a_member_id() {
+fn the_first_join_of_a_static_member_succeeds_without_a_member_id_required_error() {
     let mut bench = Bench::new();
     assert_eq!(
         bench
@@ -116,7 +116,7 @@ fn a_static_member_that_restarts_during_a_rebalance_joins_that_rebalance() {
 }
 
 #[test]
-fn a_pending_request_of_a_replaced_static_member_is_fenced() {
+fn a_pending_join_fails_with_fenced_instance_id_when_its_static_member_is_replaced() {
     let mut bench = pair();
     bench.join(newcomer("c"));
     let old = bench.join(rejoining("ib", "b"));
@@ -177,7 +177,7 @@ fn a_restarted_static_member_does_not_expire_during_the_join_phase() {
 }
 
 #[test]
-fn static_members_stay_in_the_group_after_the_rebalance_timeout() {
+fn a_static_member_stays_in_the_group_if_it_does_not_rejoin_by_the_rebalance_timeout() {
     let mut bench = Bench::new();
     let long = Duration::from_mins(20);
     bench.settle(vec![
@@ -194,7 +194,7 @@ fn static_members_stay_in_the_group_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn a_rebalance_does_not_finish_until_at_least_one_static_member_rejoins() {
+fn a_rebalance_of_only_static_members_stays_open_until_one_of_them_rejoins() {
     let mut bench = Bench::new();
     bench.settle(vec![
         JoinRequest {
@@ -215,7 +215,7 @@ fn a_rebalance_does_not_finish_until_at_least_one_static_member_rejoins() {
 }
 
 #[test]
-fn an_unknown_instance_id_gets_unknown_member_id() {
+fn a_request_with_an_unknown_group_instance_id_fails_with_unknown_member_id() {
     let mut bench = pair();
     let beat = bench
         .group

@@ -4,7 +4,7 @@ use super::*;
 use crate::node::consumer_groups::limits;
 
 #[test]
-fn members_get_their_assignment_only_when_it_is_stored() {
+fn sync_group_responds_only_after_the_coordinator_has_stored_the_assignment() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let a = bench.sync("a", 1, &["a"]);
@@ -33,7 +33,7 @@ fn sync_group_of_a_follower_waits_for_the_leaders_assignment() {
 }
 
 #[test]
-fn a_failed_assignment_write_triggers_a_rebalance() {
+fn the_group_rebalances_if_the_coordinator_fails_to_store_the_member_assignments() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let a = bench.sync("a", 1, &["a"]);
@@ -48,7 +48,7 @@ fn a_failed_assignment_write_triggers_a_rebalance() {
 }
 
 #[test]
-fn a_rebalance_discards_an_assignment_that_is_being_stored() {
+fn a_new_rebalance_discards_a_partition_assignment_that_is_not_yet_persisted() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let a = bench.sync("a", 1, &["a"]);
@@ -76,7 +76,7 @@ fn a_repeated_sync_group_from_the_leader_does_not_store_a_second_assignment() {
 }
 
 #[test]
-fn an_assignment_too_large_for_a_record_is_rejected() {
+fn sync_group_fails_if_the_member_assignments_exceed_the_group_metadata_size_limit() {
     let mut bench = Bench::new();
     bench.join_now(newcomer("a")).unwrap();
     let request = RequestId(99);
@@ -96,7 +96,7 @@ fn an_assignment_too_large_for_a_record_is_rejected() {
 }
 
 #[test]
-fn a_sync_with_a_wrong_generation_member_or_protocol_is_rejected() {
+fn sync_group_rejects_a_wrong_generation_or_member_id_or_protocol() {
     let mut bench = Bench::stable(&["a"]);
     let old = bench.sync("a", 0, &[]);
     assert_eq!(
@@ -172,7 +172,7 @@ fn an_offset_commit_with_a_wrong_generation_or_member_id_is_rejected() {
 }
 
 #[test]
-fn an_empty_group_accepts_commits_without_a_generation() {
+fn an_empty_group_accepts_offset_commits_without_a_generation() {
     let mut bench = Bench::new();
     let mut nobody = CommitIdentity {
         member_id: "",
@@ -208,7 +208,7 @@ fn a_consumer_group_rejects_offset_commits_in_the_sync_phase_of_a_rebalance() {
 }
 
 #[test]
-fn a_group_restored_from_the_log_matches_the_stored_group() {
+fn a_group_reloaded_from_the_log_keeps_its_members_generation_and_assignments() {
     let mut bench = Bench::new();
     bench.join(static_newcomer("i", "a"));
     let b = bench.join(newcomer("b"));

@@ -178,7 +178,7 @@ pub async fn until(mut holds: impl AsyncFnMut() -> bool) {
 }
 
 #[tokio::test]
-async fn a_coordinator_that_was_replaced_returns_no_offsets() {
+async fn a_replaced_coordinator_rejects_an_offset_fetch_with_not_coordinator() {
     let stage = Stage::leading();
     stage.commit(0, 7).await.unwrap();
     assert_eq!(stage.offset(0).await, Ok(Some(7)));
@@ -188,7 +188,7 @@ async fn a_coordinator_that_was_replaced_returns_no_offsets() {
 }
 
 #[tokio::test]
-async fn a_follower_rejects_an_offset_commit_with_not_coordinator() {
+async fn a_node_that_is_not_the_group_coordinator_rejects_an_offset_commit() {
     let stage = Stage::over(Arc::default());
     let answer = stage.commit(0, 1).await;
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
@@ -259,7 +259,7 @@ fn offset_value(offset: i64) -> OffsetValue {
 }
 
 #[tokio::test]
-async fn a_standby_coordinator_loads_committed_offsets_before_it_becomes_the_leader() {
+async fn a_follower_preloads_committed_offsets_before_it_becomes_the_group_coordinator() {
     let stage = Stage::over(Arc::default());
     let value = offset_value(5);
     let (key, value) = (offset_key("g", "t", 0), value.encode());
@@ -272,7 +272,7 @@ async fn a_standby_coordinator_loads_committed_offsets_before_it_becomes_the_lea
 }
 
 #[tokio::test]
-async fn a_follower_reloads_the_offsets_log_if_compaction_removes_an_unread_tombstone() {
+async fn a_new_coordinator_drops_a_deleted_offset_even_if_its_tombstone_was_compacted_away() {
     let stage = Stage::over(Arc::default());
     let value = offset_value(5);
     let keys = [0, 1].map(|partition| offset_key("g", "t", partition));
@@ -319,7 +319,7 @@ async fn the_coordinator_reloads_its_log_when_it_regains_partition_leadership() 
 }
 
 #[tokio::test]
-async fn an_offset_commit_can_be_retried_after_a_rejected_append() {
+async fn an_offset_commit_that_the_log_rejects_returns_a_retriable_error_and_has_no_effect() {
     let stage = Stage::leading();
     for (code, answer) in [
         (

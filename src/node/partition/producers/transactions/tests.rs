@@ -156,7 +156,7 @@ fn a_batch_is_rejected_if_its_transaction_ends_between_verification_and_append()
 }
 
 #[test]
-fn an_abort_marker_invalidates_an_earlier_transaction_verification() {
+fn a_transactional_batch_is_rejected_if_an_abort_marker_overtook_it() {
     let mut table = ProducerTable::default();
     let guard = table.transaction_guard(PRODUCER);
     table.end_transaction(&marker(TransactionResult::Abort), 5);
@@ -183,7 +183,7 @@ fn a_producer_with_an_open_transaction_never_expires() {
 }
 
 #[test]
-fn a_producer_table_encoded_without_transaction_fields_still_decodes() {
+fn producer_state_saved_in_the_old_format_without_transactions_can_be_decoded() {
     let mut table = ProducerTable::default();
     table.note(&key(0, 0), 10);
     let mut out = BytesMut::new();
@@ -229,7 +229,7 @@ fn outcomes(events: &[Event]) -> Vec<(i64, i64, Option<TransactionResult>)> {
 proptest! {
     /// Applies a log with a restart in its middle, and reads it as a `read_committed` consumer.
     #[test]
-    fn readers_see_committed_records_only(
+    fn the_last_stable_offset_and_aborted_ranges_are_correct_after_random_transactions(
         events in proptest::collection::vec(event(), 1..60),
         restart in 0..60_usize,
     ) {

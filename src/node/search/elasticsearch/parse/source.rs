@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn source_filtering_leaves_the_kept_fields_unchanged() {
+    fn source_filtering_preserves_the_order_and_number_formatting_of_the_kept_fields() {
         let source = r#"{ "z": -943305.0469559873, "b": { "y": 1.0, "x": 1e400, "w": "\u00fc" },
             "a": [ 123456789012345678901234567890, { "c": 1, "d": 2.50 } ] }"#;
         let kept = |filter: &Value| {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn source_fields_are_selected_by_path() {
+    fn the_source_filter_includes_and_excludes_document_fields_by_path() {
         assert_eq!(filtered(&json!(false)), None);
         assert_eq!(
             filtered(&json!("message")),

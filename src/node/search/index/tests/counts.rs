@@ -80,7 +80,7 @@ impl Talk {
 }
 
 #[test]
-fn a_terms_aggregation_has_exact_counts_on_an_unmerged_index() {
+fn a_terms_aggregation_returns_exact_counts_before_and_after_index_files_are_merged() {
     let talk = Talk::of(20);
     let total: u64 = talk.counts.values().sum();
     for size in [1, 3, 10, 40, 200] {
@@ -104,7 +104,7 @@ fn a_terms_aggregation_has_exact_counts_on_an_unmerged_index() {
 }
 
 #[test]
-fn min_doc_count_applies_to_term_counts_over_the_whole_index() {
+fn a_terms_aggregation_returns_exactly_the_terms_that_reach_min_doc_count() {
     let talk = Talk::of(12);
     let terms = json!({ "field": "w.keyword", "size": 500, "min_doc_count": 60 });
     let asked = json!({ "t": { "terms": terms } });
@@ -215,7 +215,7 @@ fn aggregations_are_merged_across_index_segments_and_partitions() {
 
 /// Uses the same offset as the parser does for calendar weeks.
 #[test]
-fn seven_day_buckets_with_a_four_day_offset_begin_on_monday() {
+fn a_date_histogram_with_7_day_buckets_shifted_by_4_days_starts_them_on_mondays() {
     let fixture = Fixture::of(&[
         r#"{"at":"2026-11-22T23:59:59Z"}"#,
         r#"{"at":"2026-11-23T00:00:00Z"}"#,

@@ -25,7 +25,7 @@ fn is_complete(fixture: &Fixture) {
 }
 
 #[test]
-fn the_search_index_keeps_small_segments_in_memory() {
+fn the_search_index_writes_to_disk_only_after_enough_records_have_accumulated() {
     let mut fixture = Fixture::new();
     fixture.push_many(3000);
     fixture.settle();
@@ -45,7 +45,7 @@ fn the_search_index_keeps_small_segments_in_memory() {
 }
 
 #[test]
-fn the_search_index_merges_its_small_parts_without_losing_records() {
+fn all_records_stay_searchable_after_many_small_index_updates_are_merged() {
     let mut fixture = Fixture::new();
     for _ in 0..64 {
         fixture.push_many(10);
@@ -64,7 +64,7 @@ fn the_search_index_merges_its_small_parts_without_losing_records() {
 }
 
 #[test]
-fn the_search_index_merges_its_small_on_disk_parts_into_larger_ones() {
+fn the_search_index_merges_small_index_files_into_larger_ones() {
     let mut fixture = Fixture::new();
     fixture.push_many(340_000);
     fixture.settle();
@@ -93,7 +93,7 @@ fn the_search_index_reuses_the_files_on_disk_after_a_restart() {
 }
 
 #[test]
-fn a_search_returns_only_committed_records() {
+fn a_search_finds_only_records_below_the_high_watermark() {
     let mut fixture = Fixture::new();
     fixture.push_many(2500);
     // The high watermark is always between batches. If it were inside one, the whole batch would
@@ -223,7 +223,7 @@ fn a_loaded_index_stays_searchable_after_index_files_are_deleted() {
 }
 
 #[test]
-fn reopening_a_search_index_removes_stray_files() {
+fn reopening_a_search_index_removes_half_written_files_and_those_of_other_partitions() {
     let mut fixture = Fixture::new();
     fixture.push_many(61_000);
     fixture.settle();
@@ -308,7 +308,7 @@ fn the_search_index_is_rebuilt_after_indexed_records_are_replaced_in_the_log() {
 }
 
 #[test]
-fn records_removed_by_retention_are_not_found() {
+fn a_search_does_not_return_records_removed_by_retention() {
     let mut fixture = Fixture::new();
     fixture.push_many(65_000);
     fixture.settle();
@@ -381,7 +381,7 @@ fn a_search_does_not_return_records_deleted_by_a_client() {
 }
 
 #[test]
-fn the_search_index_rebuilds_its_in_memory_parts_after_they_are_dropped() {
+fn the_search_index_reindexes_records_that_it_dropped_before_saving_them_to_disk() {
     let mut fixture = Fixture::new();
     fixture.push_many(22_000);
     fixture.settle();
@@ -392,7 +392,7 @@ fn the_search_index_rebuilds_its_in_memory_parts_after_they_are_dropped() {
 }
 
 #[test]
-fn a_restart_rebuilds_a_deleted_part_of_the_search_index() {
+fn a_deleted_subdirectory_of_the_search_index_is_rebuilt_after_a_restart() {
     let mut fixture = Fixture::new();
     // A short first batch, so that the index splits start inside batches.
     fixture.push_many(7);

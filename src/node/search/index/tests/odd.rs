@@ -20,7 +20,7 @@ fn is_found_by_offset(fixture: &Fixture) {
 }
 
 #[test]
-fn documents_that_exceed_the_indexing_limits_are_still_searchable() {
+fn very_deep_wide_or_long_json_records_are_still_searchable() {
     let deep = format!("{}\"bottom\"{}", "{\"a\":".repeat(100), "}".repeat(100));
     let absurd = format!("{}1{}", "{\"a\":".repeat(5000), "}".repeat(5000));
     let wide: Vec<String> = (0..5000)
@@ -129,7 +129,7 @@ fn the_length_limit_for_indexed_keywords_and_keys_counts_characters_not_bytes() 
 }
 
 #[test]
-fn a_document_is_returned_as_it_was_produced() {
+fn a_search_document_keeps_the_exact_json_text_of_the_produced_record() {
     let own =
         r#"{ "z": -943305.0469559873, "a": 123456789012345678901234567890, "n": 1.0, "z": 1e2 }"#;
     let fixture = Fixture::of(&[own, &format!(" {own}\n"), "{\"a\": 1} and more"]);
@@ -174,7 +174,7 @@ fn records_are_searchable_with_every_compression_codec() {
 }
 
 #[test]
-fn a_batch_that_cannot_be_decompressed_is_skipped() {
+fn the_search_index_skips_a_batch_that_cannot_be_decompressed() {
     let mut fixture = Fixture::new();
     let mut batch = BatchBuilder::new().compression(Compression::Gzip);
     batch.push(5, None, Some(b"lost"), &[]);
@@ -253,7 +253,7 @@ proptest! {
     }
 
     #[test]
-    fn records_of_arbitrary_json_are_found_by_offset(documents in proptest::collection::vec(json(), 1..8)) {
+    fn a_search_by_offset_finds_a_record_whatever_json_its_value_contains(documents in proptest::collection::vec(json(), 1..8)) {
         let mut fixture = Fixture::new();
         for document in &documents {
             fixture.push_record(None, Some(serde_json::json!({ "d": document }).to_string().as_bytes()), &[]);
@@ -264,7 +264,7 @@ proptest! {
 }
 
 #[test]
-fn omitted_record_values_do_not_count_toward_the_search_response_limit() {
+fn more_hits_fit_in_a_search_response_if_record_values_are_excluded() {
     let mut fixture = Fixture::new();
     let large = "x".repeat(900_000);
     let headers = [(Bytes::from("trace"), Some(Bytes::from("7")))];

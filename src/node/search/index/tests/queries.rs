@@ -20,7 +20,7 @@ fn fixture() -> Fixture {
 }
 
 #[test]
-fn match_queries_search_one_field_or_all_fields() {
+fn a_match_query_finds_records_by_words_in_a_given_field_or_in_any_field() {
     let fixture = fixture();
     assert_eq!(fixture.find(any_of(path("user.name"), "ADA")), [0, 2]);
     assert_eq!(
@@ -178,7 +178,7 @@ fn an_integer_in_a_query_matches_numbers_and_dates_in_epoch_milliseconds() {
 }
 
 #[test]
-fn range_queries_reject_unsupported_bounds() {
+fn a_range_query_rejects_a_boolean_bound_or_a_date_beyond_the_year_2262() {
     let fixture = fixture();
     let far = Bound::Included(Scalar::Date(i64::MAX / 1_000_000 + 1));
     let words = fixture
@@ -193,7 +193,7 @@ fn range_queries_reject_unsupported_bounds() {
 }
 
 #[test]
-fn records_are_found_by_partition_and_offset() {
+fn a_search_can_filter_records_by_partition_offset_or_timestamp() {
     let fixture = fixture();
     assert_eq!(fixture.find(term(Field::Offset, 3)), [3]);
     assert_eq!(
@@ -225,7 +225,7 @@ fn records_are_found_by_partition_and_offset() {
 }
 
 #[test]
-fn keys_and_headers_are_matched_exactly() {
+fn a_term_query_on_a_record_key_or_header_matches_the_exact_value() {
     let mut fixture = Fixture::new();
     let header = |name: &'static str, value: &'static str| -> Header {
         (Bytes::from(name), Some(Bytes::from(value)))
@@ -257,7 +257,7 @@ fn keys_and_headers_are_matched_exactly() {
 }
 
 #[test]
-fn prefixes_and_patterns_expand_to_matching_words() {
+fn prefix_wildcard_and_regexp_queries_find_records_with_matching_words() {
     let fixture = fixture();
     let prefix = |field: Field, prefix: &str| Query::Prefix {
         field,
@@ -309,7 +309,7 @@ fn an_exists_query_matches_records_with_a_value_in_the_field() {
 }
 
 #[test]
-fn compound_queries_combine_their_clauses() {
+fn a_bool_query_selects_records_by_its_must_should_filter_and_must_not_clauses() {
     let fixture = fixture();
     let ada = || any_of(path("user.name"), "ada");
     let byron = || any_of(path("user.name"), "byron");
@@ -373,7 +373,7 @@ fn compound_queries_combine_their_clauses() {
 }
 
 #[test]
-fn queries_that_exceed_a_limit_are_rejected() {
+fn the_index_rejects_queries_that_are_too_large_or_too_deeply_nested() {
     let mut fixture = fixture();
     let mut deep = Query::All;
     for _ in 0..100 {
@@ -407,7 +407,7 @@ fn queries_that_exceed_a_limit_are_rejected() {
 }
 
 #[test]
-fn a_search_ends_at_its_deadline() {
+fn a_search_fails_with_a_timeout_error_if_its_deadline_has_passed() {
     let mut fixture = Fixture::new();
     fixture.push_many(5000);
     fixture.settle();

@@ -126,7 +126,7 @@ fn varied(seed: u64, count: usize) -> Vec<String> {
 }
 
 #[test]
-fn skipping_low_scores_does_not_change_the_top_hits() {
+fn an_optimized_top_hits_search_returns_the_same_hits_as_a_full_sort_by_score() {
     let mut fixture = Fixture::new();
     // Several splits, in memory and on disk, with many equal scores.
     for (seed, count) in [(1, 21_000), (2, 3000), (3, 40)] {

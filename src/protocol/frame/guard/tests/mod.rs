@@ -103,7 +103,7 @@ fn the_schema_of_every_supported_api_parses() {
 }
 
 #[test]
-fn flexible_messages_have_flexible_headers() {
+fn request_and_response_header_versions_match_whether_the_api_version_is_flexible() {
     for row in SUPPORTED_APIS {
         for version in row.min..=row.max {
             let flexible = i16::from(is_flexible(row.key, version));
@@ -276,7 +276,7 @@ fn a_request_that_exceeds_the_limit_on_array_elements_is_rejected() {
 }
 
 #[test]
-fn a_tagged_field_must_match_its_declared_size() {
+fn a_frame_is_rejected_if_a_tagged_field_declares_the_wrong_size() {
     let subject = Subject {
         key: ApiKey::ApiVersions,
         version: 3,
@@ -304,7 +304,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn arbitrary_bytes_do_not_cause_a_panic(subject in any_subject(), body in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_random_bytes_as_a_kafka_frame_does_not_panic(subject in any_subject(), body in prop::collection::vec(any::<u8>(), 0..200)) {
         let mut frame = body;
         if subject.side == Side::Request && frame.len() >= 4 {
             frame[..2].copy_from_slice(&(subject.key as i16).to_be_bytes());
@@ -314,7 +314,7 @@ proptest! {
     }
 
     #[test]
-    fn mutated_frames_do_not_cause_a_panic(
+    fn decoding_a_frame_with_randomly_changed_bytes_never_panics(
         subject in any_subject(),
         seed: u64,
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),

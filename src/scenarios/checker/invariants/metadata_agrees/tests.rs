@@ -40,7 +40,7 @@ fn the_metadata_check_accepts_a_response_without_leader_epochs() {
 }
 
 #[test]
-fn the_metadata_check_fails_if_all_nodes_report_an_unhealthy_partition() {
+fn the_check_fails_if_all_nodes_report_a_partition_as_offline_or_under_replicated() {
     let changes: [fn(&mut PartitionSeen); 4] = [
         |partition| partition.leader = None,
         |partition| partition.error = 56,
@@ -57,7 +57,7 @@ fn the_metadata_check_fails_if_all_nodes_report_an_unhealthy_partition() {
 }
 
 #[test]
-fn a_record_with_a_higher_leader_epoch_than_the_final_metadata_is_a_violation() {
+fn the_check_fails_if_a_record_has_a_higher_leader_epoch_than_the_final_metadata() {
     let mut log = copy(1, &[0]);
     log.records.epochs.clear();
     log.records.push_epoch(0, 99);

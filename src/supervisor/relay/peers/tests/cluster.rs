@@ -128,7 +128,7 @@ async fn unblocking_one_link_keeps_another_link_blocked() {
 }
 
 #[tokio::test]
-async fn a_link_probe_reports_dropped_traffic_only_for_a_cut_link() {
+async fn confirming_that_a_relay_drops_traffic_succeeds_only_if_the_link_is_cut() {
     let cluster = Cluster::new(2).await;
     let probe = cluster.relays.probes(&crate::model::Engine::Own).remove(0);
     let slow = LinkFault::Slow {

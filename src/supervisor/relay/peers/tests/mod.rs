@@ -275,7 +275,7 @@ async fn a_relay_does_not_forward_a_connection_close_while_dropping_traffic() {
 }
 
 #[tokio::test]
-async fn delayed_bytes_arrive_late_and_in_order() {
+async fn a_relay_with_a_delay_forwards_bytes_in_order_after_that_delay() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     let delay = Duration::from_millis(40);
@@ -297,7 +297,7 @@ async fn delayed_bytes_arrive_late_and_in_order() {
 }
 
 #[tokio::test]
-async fn ending_a_delay_delivers_queued_bytes_at_once() {
+async fn the_relay_delivers_queued_bytes_at_once_when_a_network_delay_is_removed() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     stage.control.set(Delay(Duration::from_mins(10)), Pass);
@@ -309,7 +309,7 @@ async fn ending_a_delay_delivers_queued_bytes_at_once() {
 }
 
 #[tokio::test]
-async fn a_reset_fault_resets_existing_and_new_connections() {
+async fn the_relay_aborts_both_open_and_new_connections_during_a_reset_fault() {
     let stage = Stage::new().await;
     let (mut client, mut server) = stage.connected().await;
     stage.control.set(Reset, Pass);

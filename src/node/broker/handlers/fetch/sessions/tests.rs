@@ -105,7 +105,7 @@ fn with_records(partition: i32) -> PartitionData {
 }
 
 #[test]
-fn an_incremental_fetch_updates_the_partitions_of_the_fetch_session() {
+fn an_incremental_fetch_merges_its_partitions_and_offsets_into_the_fetch_session() {
     let mut stage = Stage::new();
     let mut request = asks(0, 0, &[(0, 5), (1, 6)]);
     let begun = stage.begin(&mut request).unwrap();
@@ -155,7 +155,7 @@ fn a_fetch_session_cannot_mix_topic_names_and_topic_ids() {
 }
 
 #[test]
-fn a_fetch_session_tracks_topics_by_topic_id() {
+fn an_incremental_fetch_adds_and_removes_session_topics_by_topic_id() {
     let mut stage = Stage::new();
     let (old, new) = (Uuid::from_u128(1), Uuid::from_u128(2));
     let topic = |id| {
@@ -237,7 +237,7 @@ fn a_fetch_session_still_returns_changed_partitions_after_an_empty_response() {
 }
 
 #[test]
-fn a_response_for_a_stale_session_epoch_is_rejected() {
+fn a_pending_fetch_fails_if_a_newer_fetch_advances_the_session_epoch() {
     let mut stage = Stage::new();
     let mut request = asks(0, 0, &[(0, 0)]);
     let slow = stage.begin(&mut request).unwrap().unwrap();
@@ -248,7 +248,7 @@ fn a_response_for_a_stale_session_epoch_is_rejected() {
 }
 
 #[test]
-fn a_fetch_session_moves_just_served_partitions_to_the_back_of_the_queue() {
+fn a_fetch_session_reads_a_partition_last_if_the_previous_fetch_returned_its_records() {
     let mut stage = Stage::new();
     let id = stage.start(4);
     let all = vec![with_records(0), data(1, 0), with_records(2), data(3, 0)];
@@ -259,7 +259,7 @@ fn a_fetch_session_moves_just_served_partitions_to_the_back_of_the_queue() {
 }
 
 #[test]
-fn the_session_epoch_wraps_to_1() {
+fn the_fetch_session_epoch_wraps_from_its_maximum_to_1() {
     let mut stage = Stage::new();
     let id = stage.start(1);
     stage.sessions.sessions.get_mut(&id).unwrap().epoch = i32::MAX;
@@ -284,7 +284,7 @@ fn a_full_cache_does_not_evict_a_session_in_its_first_two_minutes() {
 }
 
 #[test]
-fn the_least_recently_used_session_is_evicted() {
+fn a_full_session_cache_evicts_the_least_recently_used_fetch_session() {
     let (mut stage, ids) = full_stage();
     stage.now += Duration::from_secs(1);
     for id in ids.iter().filter(|id| **id != ids[7]) {
@@ -312,7 +312,7 @@ fn a_full_cache_evicts_a_small_old_session_to_admit_a_larger_session() {
 }
 
 #[test]
-fn the_memory_of_all_sessions_is_limited() {
+fn no_fetch_session_is_created_or_enlarged_beyond_the_memory_limit_for_all_sessions() {
     let mut stage = Stage::new();
     let mut ids = Vec::new();
     while ids.last() != Some(&0) {
@@ -343,7 +343,7 @@ fn change(session: SessionEpoch, old: &Wanted, new: &Wanted) -> FetchRequest {
 proptest! {
     /// The client's view grows from changes only, and equals what full responses would say.
     #[test]
-    fn incremental_fetches_are_equivalent_to_full_fetches(
+    fn incremental_fetches_give_a_client_the_same_high_watermarks_as_full_fetches(
         steps in prop::collection::vec(prop::collection::btree_map(0..6, 0..3_i64, 0..6), 1..20),
         watermarks in prop::collection::vec(prop::array::uniform6(0..3_i64), 20),
     ) {

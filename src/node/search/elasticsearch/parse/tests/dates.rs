@@ -19,7 +19,7 @@ fn moments(field: Field, first: &str, last: &str) -> Query {
 }
 
 #[test]
-fn a_day_or_month_literal_matches_the_whole_period() {
+fn a_query_for_a_day_or_month_matches_every_timestamp_in_that_period() {
     let day = |field| moments(field, "2024-01-10", "2024-01-10T23:59:59.999Z");
     assert_eq!(
         parsed(&json!({ "term": { "_timestamp": "2024-01-10" } })),

@@ -24,7 +24,7 @@ fn line(
 }
 
 #[test]
-fn query_depth_is_limited() {
+fn the_parser_rejects_a_query_nested_deeper_than_64_levels() {
     assert!(query(&nested(63), &mut ParseContext::at(NOW)).is_ok());
     assert!(refused(&nested(64)).contains("deeper than 64"));
     let parens = |count: usize| format!("{}a{}", "(".repeat(count), ")".repeat(count));

@@ -77,7 +77,7 @@ fn boolean(must: Vec<Query>, should: Vec<Query>, must_not: Vec<Query>) -> Query 
 }
 
 #[test]
-fn field_names_resolve_to_paths_keywords_and_record_metadata() {
+fn a_query_field_name_is_parsed_as_a_json_path_a_keyword_field_or_record_metadata() {
     let field = |name: &str| match parsed(&json!({ "exists": { "field": name } })) {
         Query::Exists { field } => field,
         other => panic!("{other:?}"),
@@ -107,7 +107,7 @@ fn field_names_resolve_to_paths_keywords_and_record_metadata() {
 }
 
 #[test]
-fn match_queries_are_parsed() {
+fn the_parser_converts_match_match_phrase_and_multi_match_to_index_queries() {
     assert_eq!(
         parsed(&json!({ "match": { "message": "a b" } })),
         words(path("message"), "a b")
@@ -158,7 +158,7 @@ fn match_queries_are_parsed() {
 }
 
 #[test]
-fn term_queries_are_parsed() {
+fn the_parser_extracts_the_field_values_and_boost_of_a_term_query() {
     assert_eq!(
         parsed(&json!({ "term": { "a": "x" } })),
         terms(path("a"), &[text("x")])
@@ -266,7 +266,7 @@ fn prefixes_and_wildcards_are_lowercased_except_on_keyword_fields() {
 }
 
 #[test]
-fn compound_queries_can_be_nested() {
+fn bool_dis_max_and_constant_score_queries_are_parsed_with_their_subqueries() {
     let all = json!({ "match_all": {} });
     let expected = |at_least| Query::Bool {
         must: vec![Query::All],
@@ -310,7 +310,7 @@ fn compound_queries_can_be_nested() {
 }
 
 #[test]
-fn an_id_is_parsed_as_partition_and_offset() {
+fn a_document_id_in_an_ids_query_is_parsed_as_partition_and_offset() {
     let one = parsed(&json!({ "ids": { "values": ["1-20", "nonsense", "1--2"] } }));
     let Query::Bool { filter, .. } = one else {
         panic!("{one:?}");

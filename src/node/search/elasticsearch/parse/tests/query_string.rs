@@ -121,7 +121,7 @@ fn a_query_string_supports_phrases_patterns_and_ranges() {
 }
 
 #[test]
-fn a_query_string_accepts_a_default_operator_and_fields() {
+fn a_query_string_query_applies_its_default_operator_and_fields_to_its_terms() {
     let asked = json!({ "query_string": { "query": "a b", "fields": ["x", "y"], "default_operator": "and" } });
     let best = |text| Query::Best(vec![word(path("x"), text), word(path("y"), text)]);
     assert_eq!(

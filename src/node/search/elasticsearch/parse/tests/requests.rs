@@ -43,7 +43,7 @@ fn an_empty_request_defaults_to_match_all_with_ten_hits() {
 }
 
 #[test]
-fn url_parameters_override_the_body() {
+fn search_options_in_the_url_override_those_in_the_request_body() {
     let body = json!({ "size": 5, "from": 2, "sort": ["a"], "_source": false, "timeout": "1m", "track_total_hits": false });
     let quiet = request(&body, "");
     assert_eq!((quiet.from, quiet.size, quiet.search_query.top), (2, 5, 7));
@@ -95,7 +95,7 @@ fn descending_score_is_the_default_sort_order() {
 }
 
 #[test]
-fn highlighting_uses_the_search_query() {
+fn the_highlight_query_defaults_to_the_search_query() {
     let body = json!({
         "query": { "match": { "a": "x" } },
         "highlight": { "pre_tags": ["<b>"], "post_tags": "</b>", "fragment_size": 20, "fields": { "a": {}, "*": {} } },
@@ -113,7 +113,7 @@ fn highlighting_uses_the_search_query() {
 }
 
 #[test]
-fn aggregations_are_normalized_for_tantivy() {
+fn an_elasticsearch_aggregation_is_rewritten_to_the_syntax_of_the_tantivy_library() {
     let body = json!({ "aggs": { "days": {
         "date_histogram": { "field": "_timestamp", "calendar_interval": "day" },
         "aggregations": { "top": { "terms": { "field": "user.keyword", "size": 3 } } },

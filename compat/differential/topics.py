@@ -128,3 +128,25 @@ def describe_configs(client, topic, version):
     result = configs_of(client, topic, version)
     values = {config.name: config.value for config in result.configs if config.name in dict(CONFIGS)}
     return {"error": error(result.error_code), **values}
+
+
+@operation(topic=TOPICS)
+def name_topic_twice(client, topic):
+    name = client.name(topic)
+    new = {"name": name, "num_partitions": 1, "replication_factor": 1}
+    created = client.call("CreateTopics", 7, topics=[new, new], timeout_ms=10_000).topics
+    deleted = client.call("DeleteTopics", 5, topic_names=[name, name], timeout_ms=10_000).responses
+    return {"errors": [error(result.error_code) for result in created + deleted]}
+
+
+@operation(version=versions(1, 3))
+def use_acls(client, version):
+    rule = {"operation": 3, "permission_type": 3}
+    wanted = {"resource_type_filter": TOPIC_RESOURCE, "pattern_type_filter": 3, **rule}
+    acl = {"resource_type": TOPIC_RESOURCE, "resource_name": "a", "resource_pattern_type": 3, "principal": "User:a"}
+    results = [
+        *client.call("CreateAcls", version, creations=[{**acl, "host": "*", **rule}]).results,
+        client.call("DescribeAcls", version, **wanted),
+        *client.call("DeleteAcls", version, filters=[wanted]).filter_results,
+    ]
+    return {"errors": [error(result.error_code) for result in results]}

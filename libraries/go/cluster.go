@@ -21,7 +21,7 @@ const stopTimeout = 30 * time.Second
 
 // Options configures Start.
 type Options struct {
-	Nodes int    // 3 if not set
+	Nodes int    // if not set: as in chronik.toml, or 3
 	Like  string // with "kafka", failovers take as long as in Apache Kafka
 }
 
@@ -47,8 +47,10 @@ func (e *Error) Error() string {
 // Start returns a ready cluster.
 func Start(options Options) (*Cluster, error) {
 	c := &Cluster{name: fmt.Sprintf("test-%012x", rand.Uint64()>>16)}
-	nodes := fmt.Sprint(cmp.Or(options.Nodes, 3))
-	words := []string{"up", "--until-stdin-closes", "--ephemeral", "--client-links", "--nodes", nodes}
+	words := []string{"up", "--until-stdin-closes", "--ephemeral", "--client-links"}
+	if options.Nodes != 0 {
+		words = append(words, "--nodes", fmt.Sprint(options.Nodes))
+	}
 	if options.Like != "" {
 		words = append(words, "--like", options.Like)
 	}

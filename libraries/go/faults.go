@@ -85,6 +85,11 @@ func (c *Cluster) Heal() error {
 	return c.run(nil, "heal")
 }
 
+// Reset ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again.
+func (c *Cluster) Reset() error {
+	return c.run(nil, "reset")
+}
+
 func (c *Cluster) signal(action, selector string) ([]FaultID, error) {
 	var result struct {
 		Faults []FaultID `json:"fault_ids"`

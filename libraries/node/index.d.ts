@@ -32,6 +32,8 @@ export interface Cluster {
   damageDisk(selector: string): Promise<void>;
   /** Ends one fault. Without an id, ends all, and starts the nodes that are down. */
   heal(fault?: FaultId): Promise<void>;
+  /** Ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again. */
+  reset(): Promise<void>;
   /** Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too. */
   verdict(options?: { expect?: string[]; strict?: boolean; allowUnacked?: boolean; settle?: string }): Promise<Verdict>;
   /** Runs any command on this cluster and returns the `data` of its JSON output. */

@@ -19,9 +19,10 @@ class ChronikError extends Error {
   }
 }
 
-async function start({ nodes = 3, like } = {}) {
+async function start({ nodes, like } = {}) {
   const name = `test-${randomBytes(6).toString("hex")}`;
-  const words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links", "--nodes", nodes];
+  const words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links"];
+  if (nodes !== undefined) words.push("--nodes", nodes);
   if (like) words.push("--like", like);
   const supervisor = await launch(name, words, "pipe");
   try {
@@ -94,6 +95,10 @@ class Cluster {
 
   async heal(fault) {
     await this.command("heal", ...(fault === undefined ? [] : [fault]));
+  }
+
+  async reset() {
+    await this.command("reset");
   }
 
   async verdict({ expect = [], strict, allowUnacked, settle } = {}) {

@@ -73,4 +73,6 @@ test("each fault has a method", async (t) => {
     "lose-response produce",
     "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2",
   ]);
+  await cluster.reset();
+  assert.deepEqual(await cluster.command("faults"), []);
 });

@@ -7,9 +7,9 @@ use clap::{CommandFactory, Parser, Subcommand};
 use serde_json::json;
 
 use super::commands::{
-    bench, completions, consume, crash_test, disk, doctor, down, engine, env, faults, heal, logs,
-    ls, metrics, net, node, nodes, ports, produce, repair, run, scenario, search, status,
-    supervise, topic, ui, up, verdict, verify,
+    bench, completions, consume, crash_test, disk, doctor, down, engine, env, faults, group, heal,
+    init, logs, ls, metrics, net, node, nodes, ports, produce, repair, reset, run, scenario,
+    search, status, supervise, topic, ui, up, verdict, verify,
 };
 use super::output::outcome::{CommandResult, Outcome};
 use super::output::printer::{Global, Printer};
@@ -34,10 +34,14 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Write a project file, chronik.toml, optionally from a compose file
+    Init(init::Args),
     /// Start a cluster
     Up(up::Args),
     /// Stop a cluster
     Down(down::Args),
+    /// Delete all topics and groups, and set the cluster up from its project file again
+    Reset(reset::Args),
     /// Show roles, terms, lag, ports, pids and faults of a running cluster
     Status(status::Args),
     /// List all clusters of this user, running or stopped
@@ -94,6 +98,8 @@ pub enum Command {
     Bench(bench::Args),
     /// Create, list, describe, change and delete topics
     Topic(topic::Args),
+    /// List, describe, reset and delete consumer groups
+    Group(group::Args),
     /// Send records: the lines of stdin, or generated ones
     Produce(produce::Args),
     /// Print a topic's records
@@ -146,8 +152,10 @@ Example:
 /// Runs a subcommand, and returns its outcome or its failure.
 pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
     match command {
+        Command::Init(args) => init::run(&args),
         Command::Up(args) => up::run(printer, &args),
         Command::Down(args) => down::run(printer, &args),
+        Command::Reset(args) => reset::run(printer, &args),
         Command::Status(args) => status::run(printer, &args),
         Command::Ls(args) => ls::run(printer, &args),
         Command::Ports(args) => ports::run(printer, &args),
@@ -168,12 +176,13 @@ pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Compare(args) => scenario::compare::run(printer, &args),
         Command::Engine(args) => engine::run(&args),
         Command::ExecEngine { spec } => engine::exec(&spec),
-        Command::CrashTest(args) => crash_test::run(printer, &args),
+        Command::CrashTest(args) => crash_test::run(printer, args),
         Command::Verdict(args) => verdict::run(printer, &args),
         Command::Doctor(args) => doctor::run(printer, &args),
         Command::Repair(args) => repair::run(printer, &args),
         Command::Bench(args) => bench::run(printer, &args),
         Command::Topic(args) => topic::run(printer, &args),
+        Command::Group(args) => group::run(printer, &args),
         Command::Produce(args) => produce::run(printer, &args),
         Command::Consume(args) => consume::run(printer, &args),
         Command::Search(args) => search::run(printer, &args),

@@ -8,14 +8,16 @@ use kafka_protocol::messages::{
     AddPartitionsToTxnResponse, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsRequest, ApiVersionsResponse,
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    DescribeConfigsRequest, DescribeConfigsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
-    DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest, ElectLeadersResponse,
-    EndTxnRequest, EndTxnResponse, FetchRequest, FetchResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, InitProducerIdRequest, InitProducerIdResponse,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListOffsetsRequest,
-    ListOffsetsResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    DeleteGroupsRequest, DeleteGroupsResponse, DeleteRecordsRequest, DeleteRecordsResponse,
+    DeleteTopicsRequest, DeleteTopicsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
+    DescribeGroupsRequest, DescribeGroupsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
+    ElectLeadersRequest, ElectLeadersResponse, EndTxnRequest, EndTxnResponse, FetchRequest,
+    FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest,
+    HeartbeatResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    InitProducerIdRequest, InitProducerIdResponse, JoinGroupRequest, JoinGroupResponse,
+    LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse,
+    ListOffsetsRequest, ListOffsetsResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, ListTransactionsRequest, ListTransactionsResponse,
     MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetCommitResponse,
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
     ProduceRequest, ProduceResponse, RequestKind, ResponseKind, SyncGroupRequest,
@@ -61,6 +63,7 @@ apis! {
     ApiVersions 3 ApiVersionsRequest ApiVersionsResponse;
     CreatePartitions 1 CreatePartitionsRequest CreatePartitionsResponse;
     CreateTopics 7 CreateTopicsRequest CreateTopicsResponse;
+    DeleteGroups 1 DeleteGroupsRequest DeleteGroupsResponse;
     DeleteRecords 1 DeleteRecordsRequest DeleteRecordsResponse;
     DeleteTopics 5 DeleteTopicsRequest DeleteTopicsResponse;
     DescribeConfigs 4 DescribeConfigsRequest DescribeConfigsResponse;
@@ -75,7 +78,9 @@ apis! {
     InitProducerId 4 InitProducerIdRequest InitProducerIdResponse;
     JoinGroup 5 JoinGroupRequest JoinGroupResponse;
     LeaveGroup 2 LeaveGroupRequest LeaveGroupResponse;
+    ListGroups 2 ListGroupsRequest ListGroupsResponse;
     ListOffsets 6 ListOffsetsRequest ListOffsetsResponse;
+    ListTransactions 0 ListTransactionsRequest ListTransactionsResponse;
     Metadata 12 MetadataRequest MetadataResponse;
     OffsetCommit 8 OffsetCommitRequest OffsetCommitResponse;
     OffsetDelete 0 OffsetDeleteRequest OffsetDeleteResponse;

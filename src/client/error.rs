@@ -74,6 +74,11 @@ impl ErrorCode {
     pub const OFFSET_OUT_OF_RANGE: Self = Self(1);
     /// The topic or partition does not exist, or this broker does not know it yet.
     pub const UNKNOWN_TOPIC: Self = Self(3);
+    pub const INVALID_CONFIG: Self = Self(40);
+    pub const POLICY_VIOLATION: Self = Self(44);
+    pub const CONCURRENT_TRANSACTIONS: Self = Self(51);
+    pub const NON_EMPTY_GROUP: Self = Self(68);
+    pub const GROUP_NOT_FOUND: Self = Self(69);
     pub const TOPIC_EXISTS: Self = Self(36);
     pub const INVALID_PARTITIONS: Self = Self(37);
     pub const INVALID_REPLICATION_FACTOR: Self = Self(38);

@@ -15,6 +15,7 @@ mod error;
 pub mod fake;
 pub mod group;
 pub mod http;
+pub mod json_record;
 pub mod partitioner;
 pub mod producer;
 pub mod profiles;

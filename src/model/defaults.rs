@@ -22,8 +22,10 @@ pub const WILDCARD_PORT_OFFSET: u16 = 10_000;
 /// prints a notice.
 pub const MAX_RELAYED_NODES: usize = 16;
 
-/// Kafka's default is 1; three partitions show a new user that partitions exist.
-pub const NUM_PARTITIONS: u32 = 3;
+/// As in Kafka, so that the records of an auto-created topic keep their order.
+pub const NUM_PARTITIONS: u32 = 1;
+/// The default of the stored clusters that have no `num.partitions` in their settings.
+pub const EARLIER_NUM_PARTITIONS: u32 = 3;
 /// Three replicas survive the loss of one node. Smaller clusters use one replica for each node.
 pub const REPLICATION_FACTOR: usize = 3;
 /// With three replicas, an acked record is on at least two.
@@ -35,7 +37,17 @@ pub const OFFSETS_RETENTION_MINUTES: u64 = 7 * 24 * 60;
 /// Ten minutes, as in Kafka.
 pub const OFFSETS_CHECK_MS: u64 = 600_000;
 /// Seven days, as in Kafka.
-pub const RETENTION_MS: i64 = 7 * 24 * 3_600_000;
+pub const RETENTION_HOURS: i64 = 7 * 24;
+/// Seven days, as in Kafka.
+pub const ROLL_HOURS: i64 = 7 * 24;
+/// As in Kafka: shorter sessions expire at every pause of a client.
+pub const MIN_SESSION_TIMEOUT: Duration = Duration::from_secs(6);
+/// As in Kafka.
+pub const MAX_SESSION_TIMEOUT: Duration = Duration::from_mins(30);
+/// Bounds the memory of a consumer group. Members that have an id but have not joined yet count too.
+pub const MAX_GROUP_MEMBERS: usize = 1_000;
+/// As in Kafka. Consumers with `read_committed` wait this long for a producer that has crashed.
+pub const MAX_TRANSACTION_TIMEOUT: Duration = Duration::from_mins(15);
 /// Five minutes, as in Kafka, so that records with old timestamps outlast a test.
 pub const RETENTION_CHECK_MS: u64 = 300_000;
 /// Small enough for precise retention by size on a laptop, large enough to need few files.
@@ -51,6 +63,8 @@ pub const FIRST_WAL_BYTES: u64 = 4 << 20;
 pub const LOW_DISK_SPACE: u64 = 64 << 20;
 /// Kafka's `message.max.bytes`: 1 MiB plus the batch's overhead.
 pub const MESSAGE_MAX_BYTES: usize = 1_048_588;
+/// The limit of `message.max.bytes`, because a message between two nodes may have 64 MiB.
+pub const MAX_BATCH_BYTES: usize = 60 << 20;
 /// Kafka's `producer.id.expiration.ms`. Without it, the state of each producer that ever wrote to a
 /// partition would stay in the memory and the snapshots of all its replicas.
 pub const PRODUCER_ID_EXPIRATION: Duration = Duration::from_hours(24);
@@ -63,7 +77,7 @@ pub const FIRST_FRAME_BYTES: usize = 64 << 10;
 pub const MAX_CONNECTIONS: usize = 1024;
 /// Maximum number of partitions in a cluster, unless `max.partitions` is set.
 pub const MAX_PARTITIONS: usize = 1000;
-/// The broker closes a connection if no complete first frame arrives within this time.
+/// The broker closes a connection if its first frame is not complete this long after its first byte.
 pub const FIRST_FRAME_DEADLINE: Duration = Duration::from_secs(10);
 /// An idle connection is closed after this time, as in Kafka.
 pub const CONNECTION_IDLE: Duration = Duration::from_mins(10);

@@ -16,6 +16,7 @@ mod node;
 mod report;
 mod seal;
 mod settings;
+mod spelling;
 mod status;
 pub mod template;
 mod voters;
@@ -32,6 +33,7 @@ pub use node::{NodeSpec, Peer};
 pub use report::{NodeExit, NodeReport};
 pub use seal::{SealError, seal, unseal};
 pub use settings::{InternalTopicSettings, SettingError, Settings, SyncMode};
+pub use spelling::similar;
 pub use status::{
     LastingRetry, LinkStatus, LostRecords, MetadataStatus, NodeStatus, PartitionStatus,
     ReplicaRole, StuckReplica,

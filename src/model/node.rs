@@ -32,6 +32,9 @@ pub struct NodeSpec {
     /// `None` if the node is started by hand, for example in a debugger.
     pub parent_pid: Option<u32>,
     pub ports: NodePorts,
+    /// The ports of all nodes, node 1 first. The browser page uses them to bypass the relays and to change its node.
+    #[serde(default)]
+    pub all_ports: Vec<NodePorts>,
     /// The port that this node advertises for itself, if it is not its Kafka port.
     #[serde(default)]
     pub advertised_port: Option<u16>,

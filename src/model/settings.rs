@@ -1,12 +1,13 @@
 //! The settings of `--set KEY=VALUE`. A setting that Kafka also has as a config uses Kafka's name.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::configs::AllowedValues::{self, Between, Boolean, OneOf};
-use super::{Engine, defaults};
+use super::configs::{ConfigError, FETCH_MAX_BYTES, check_setting};
+use super::{Capability, Engine, defaults};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncMode {
@@ -19,57 +20,13 @@ pub enum SyncMode {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
-    #[error("unknown setting {key:?}; known are {known}")]
-    Unknown {
-        key: String,
-        /// All keys, comma-separated.
-        known: String,
-    },
-    #[error("{key}={value}: expected {expected}")]
-    Value {
-        key: String,
-        value: String,
-        /// The allowed values, in words.
-        expected: String,
-    },
+    #[error(transparent)]
+    Invalid(#[from] ConfigError),
     #[error("{0:?} is not of the form KEY=VALUE")]
     Form(String),
     #[error("engine {0} has no settings, because its file does not use {{settings}}")]
     NoSettings(String),
 }
-
-/// Every key and its allowed values.
-const KEYS: &[(&str, AllowedValues)] = &[
-    ("auto.create.topics.enable", Boolean),
-    ("auto.leader.rebalance.enable", Boolean),
-    #[cfg(feature = "planted-bugs")]
-    ("bug", AllowedValues::PlantedBug),
-    ("default.replication.factor", Between(1, 100)),
-    ("election.delay.ms", Between(0, 30_000)),
-    (
-        "group.initial.rebalance.delay.ms",
-        Between(0, i32::MAX as i64),
-    ),
-    ("log.retention.bytes", Between(-1, i64::MAX)),
-    ("log.retention.check.interval.ms", Between(1, i64::MAX)),
-    ("log.retention.ms", Between(-1, i64::MAX)),
-    ("log.segment.bytes", Between(1 << 20, 1 << 40)),
-    ("max.connections", Between(1, 100_000)),
-    ("max.partitions", Between(1, 100_000)),
-    ("message.max.bytes", Between(1024, 33_554_432)),
-    ("min.insync.replicas", Between(1, 100)),
-    ("num.partitions", Between(1, 1000)),
-    ("offsets.retention.check.interval.ms", Between(1, i64::MAX)),
-    ("offsets.retention.minutes", Between(1, i32::MAX as i64)),
-    ("offsets.topic.num.partitions", Between(1, 50)),
-    ("offsets.topic.replication.factor", Between(1, 100)),
-    ("search.default", Boolean),
-    ("storage.sync", OneOf(&["always", "os"])),
-    ("storage.wal.bytes", Between(4 << 20, 1 << 40)),
-    ("transaction.state.log.min.isr", Between(1, 100)),
-    ("transaction.state.log.num.partitions", Between(1, 50)),
-    ("transaction.state.log.replication.factor", Between(1, 100)),
-];
 
 /// How a topic that holds the state of coordinators is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +44,8 @@ pub struct InternalTopicSettings {
 pub struct Settings(BTreeMap<String, String>);
 
 impl Settings {
+    pub const DEFAULTS: Self = Self(BTreeMap::new());
+
     /// Parses `KEY=VALUE` words. The last value of a key wins. Fails on a word without `=`, an unknown key or
     /// an invalid value.
     pub fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, SettingError> {
@@ -105,7 +64,7 @@ impl Settings {
         let mut settings = Self::default();
         let mut last = None;
         for word in words {
-            // The command line splits at commas, which the values of other engines may contain.
+            // The command line splits at commas, which values may contain.
             if !word.contains('=')
                 && let Some(value) = last.and_then(|key| settings.0.get_mut(key))
             {
@@ -117,15 +76,34 @@ impl Settings {
                 .ok_or_else(|| SettingError::Form(word.to_owned()))?;
             let (key, value) = (key.trim(), value.trim());
             match engine.file() {
-                None => settings.set(key, value)?,
-                Some(file) if file.uses("settings") => {
-                    settings.0.insert(key.into(), value.into());
-                    last = Some(key);
+                Some(file) if !file.uses("settings") => {
+                    return Err(SettingError::NoSettings(file.name.clone()));
                 }
-                Some(file) => return Err(SettingError::NoSettings(file.name.clone())),
+                _ => settings.0.insert(key.into(), value.into()),
+            };
+            last = Some(key);
+        }
+        if engine.has(Capability::OwnSettings) {
+            for (key, value) in settings.iter() {
+                check_setting(key, value)?;
             }
         }
         Ok(settings)
+    }
+
+    /// The settings that a new cluster of this engine stores, because its defaults differ from those of older clusters.
+    pub fn of_new_cluster(engine: &Engine) -> Self {
+        let partitions = (
+            "num.partitions".to_owned(),
+            defaults::NUM_PARTITIONS.to_string(),
+        );
+        Self(
+            engine
+                .has(Capability::OwnSettings)
+                .then_some(partitions)
+                .into_iter()
+                .collect(),
+        )
     }
 
     /// Adds the values of `newer`, which replace those of the same key.
@@ -135,20 +113,7 @@ impl Settings {
 
     /// Sets `key`, replacing its old value. Fails if the key is unknown or the value is not allowed for it.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), SettingError> {
-        let Some((_, allowed)) = KEYS.iter().find(|(known, _)| *known == key) else {
-            let known: Vec<&str> = KEYS.iter().map(|(key, _)| *key).collect();
-            return Err(SettingError::Unknown {
-                key: key.to_owned(),
-                known: known.join(", "),
-            });
-        };
-        if !allowed.accepts(value) {
-            return Err(SettingError::Value {
-                key: key.to_owned(),
-                value: value.to_owned(),
-                expected: allowed.in_words(),
-            });
-        }
+        check_setting(key, value)?;
         self.0.insert(key.to_owned(), value.to_owned());
         Ok(())
     }
@@ -167,6 +132,18 @@ impl Settings {
             .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
+    /// One sentence for each setting that `engine` accepts but does not apply in full.
+    pub fn notes(&self, engine: &Engine) -> impl Iterator<Item = String> {
+        self.iter()
+            .filter(|_| engine.has(Capability::OwnSettings))
+            .filter_map(|(key, value)| check_setting(key, value).ok()?.note(key))
+    }
+
+    /// The value of `key`; `None` unless it was set explicitly.
+    pub fn get(&self, key: &str) -> Option<&String> {
+        self.0.get(key)
+    }
+
     fn number<T: std::str::FromStr>(&self, key: &str, default: T) -> T {
         self.0
             .get(key)
@@ -174,13 +151,26 @@ impl Settings {
             .unwrap_or(default)
     }
 
+    fn at_most(&self, key: &str, limit: usize) -> usize {
+        self.number(key, limit).min(limit)
+    }
+
+    /// -1 means never. It becomes 49 days, as larger values do, so that a deadline cannot overflow.
+    fn millis(&self, key: &str, default: Duration) -> Duration {
+        self.0.get(key).map_or(default, |value| {
+            Duration::from_millis(value.parse().unwrap_or(u32::MAX).into())
+        })
+    }
+
     fn flag(&self, key: &str, default: bool) -> bool {
-        self.0.get(key).map_or(default, |value| value == "true")
+        self.0
+            .get(key)
+            .map_or(default, |value| value.eq_ignore_ascii_case("true"))
     }
 
     /// Number of partitions of a new topic, unless the request sets one.
     pub fn num_partitions(&self) -> u32 {
-        self.number("num.partitions", defaults::NUM_PARTITIONS)
+        self.number("num.partitions", defaults::EARLIER_NUM_PARTITIONS)
     }
 
     /// Replication factor of a new topic. If not set, this is the default, or `nodes` (the
@@ -262,7 +252,63 @@ impl Settings {
 
     /// How long records are kept, in ms; -1 for no limit.
     pub fn retention_ms(&self) -> i64 {
-        self.number("log.retention.ms", defaults::RETENTION_MS)
+        let hours = self.number("log.retention.hours", defaults::RETENTION_HOURS);
+        let minutes = self.number("log.retention.minutes", hours * 60);
+        self.number("log.retention.ms", minutes * 60_000).max(-1)
+    }
+
+    /// The age at which a segment is sealed, in ms.
+    pub fn roll_ms(&self) -> i64 {
+        let hours = self.number("log.roll.hours", defaults::ROLL_HOURS);
+        self.number("log.roll.ms", hours * 3_600_000)
+    }
+
+    pub fn is_cleaner_enabled(&self) -> bool {
+        self.flag("log.cleaner.enable", true)
+    }
+
+    pub fn can_delete_topics(&self) -> bool {
+        self.flag("delete.topic.enable", true)
+    }
+
+    /// The session timeouts that a member of a consumer group may ask for.
+    pub fn session_timeouts(&self) -> RangeInclusive<Duration> {
+        self.millis(
+            "group.min.session.timeout.ms",
+            defaults::MIN_SESSION_TIMEOUT,
+        )
+            ..=self.millis(
+                "group.max.session.timeout.ms",
+                defaults::MAX_SESSION_TIMEOUT,
+            )
+    }
+
+    /// Maximum number of members of a consumer group.
+    pub fn group_max_size(&self) -> usize {
+        self.at_most("group.max.size", defaults::MAX_GROUP_MEMBERS)
+    }
+
+    /// The longest transaction timeout that a producer may ask for.
+    pub fn max_transaction_timeout(&self) -> Duration {
+        self.millis(
+            "transaction.max.timeout.ms",
+            defaults::MAX_TRANSACTION_TIMEOUT,
+        )
+    }
+
+    /// The time after which an idle connection is closed.
+    pub fn connection_idle(&self) -> Duration {
+        self.millis("connections.max.idle.ms", defaults::CONNECTION_IDLE)
+    }
+
+    /// Maximum size of a request in bytes.
+    pub fn request_max_bytes(&self) -> usize {
+        self.at_most("socket.request.max.bytes", defaults::MAX_FRAME_BYTES)
+    }
+
+    /// Maximum bytes of records in a Fetch response; only its first batch may exceed this.
+    pub fn fetch_max_bytes(&self) -> usize {
+        self.at_most("fetch.max.bytes", FETCH_MAX_BYTES)
     }
 
     /// Bytes kept per partition; -1 for no limit.
@@ -337,7 +383,7 @@ mod tests {
         );
         assert!(matches!(
             Settings::parse(["nope=1"]),
-            Err(SettingError::Unknown { .. })
+            Err(SettingError::Invalid(ConfigError::Unknown { .. }))
         ));
         assert!(matches!(
             Settings::parse(["nope"]),
@@ -370,19 +416,38 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_has_at_least_one_valid_value() {
-        for (key, allowed) in KEYS {
-            let accepted = ["true", "always", "1", "4194304", "ack-at-append"]
-                .iter()
-                .any(|value| allowed.accepts(value));
-            assert!(accepted, "{key} accepts none of the samples");
-        }
+    fn retention_in_milliseconds_overrides_minutes_and_minutes_override_hours() {
+        let words = [
+            "log.retention.hours=-1",
+            "log.retention.minutes=2",
+            "log.retention.ms=3",
+        ];
+        let retention = |count| {
+            Settings::parse(words.into_iter().take(count))
+                .unwrap()
+                .retention_ms()
+        };
+        assert_eq!([0, 1, 2, 3].map(retention), [604_800_000, -1, 120_000, 3]);
+    }
+
+    #[test]
+    fn a_new_cluster_defaults_to_one_partition_and_an_older_cluster_keeps_three() {
+        assert_eq!(Settings::of_new_cluster(&Engine::Own).num_partitions(), 1);
+        assert_eq!(
+            serde_json::from_str::<Settings>("{}")
+                .unwrap()
+                .num_partitions(),
+            3
+        );
     }
 
     #[cfg(not(feature = "planted-bugs"))]
     #[test]
     fn a_normal_build_rejects_the_setting_that_enables_a_planted_bug() {
         let words = Settings::parse(["bug=ack-at-append"]).unwrap_err();
-        assert!(matches!(words, SettingError::Unknown { .. }), "{words}");
+        assert!(
+            matches!(words, SettingError::Invalid(ConfigError::Unknown { .. })),
+            "{words}"
+        );
     }
 }

@@ -212,6 +212,7 @@ mod tests {
             node: NodeId(node),
             parent_pid: None,
             advertised_port: None,
+            all_ports: Vec::new(),
             ports: NodePorts {
                 kafka: 1,
                 raft: 2,

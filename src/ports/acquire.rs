@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::lease::{LeaseError, PortLease, PortTaken, lease};
 use super::locks::PortLocks;
-use super::plan::{PortLayout, highest_base, plan};
+use super::plan::{PlanError, PortLayout, highest_base, plan};
 use crate::model::defaults::{PORT_BASE, PORT_MOVE};
 
 /// The lowest base port of an ephemeral cluster: the start of the range of the crate `portpicker`.
@@ -71,7 +71,10 @@ fn first_free(
     let mut last: Option<PortTaken> = None;
     let mut tried = 0;
     for base in bases {
-        let plan = plan(nodes, base, layout)?;
+        let plan = match plan(nodes, base, layout) {
+            Err(PlanError::Twice(port)) if layout.kafka.contains(&port) => continue,
+            planned => planned?,
+        };
         if layout.has_avoided_port(&plan) {
             continue;
         }
@@ -79,7 +82,7 @@ fn first_free(
         match lease(locks, plan) {
             Ok(lease) => return Ok((lease, base)),
             // Every plan contains the fixed ports.
-            Err(LeaseError::Taken(taken)) if layout.fixed(taken.service).is_none() => {
+            Err(LeaseError::Taken(taken)) if layout.moves_with_base(taken.service, taken.port) => {
                 last = Some(taken);
             }
             Err(other) => return Err(other),

@@ -52,6 +52,8 @@ pub struct PortLayout {
     pub engine: Engine,
     /// The ports of stopped clusters. A plan has none of them, unless the user chose its base.
     pub avoided: HashSet<u16>,
+    /// The Kafka ports of the first nodes, if the user has chosen them one by one.
+    pub kafka: Vec<u16>,
 }
 
 impl From<SearchPortUse> for PortLayout {
@@ -60,6 +62,7 @@ impl From<SearchPortUse> for PortLayout {
             search,
             engine: Engine::Own,
             avoided: HashSet::new(),
+            kafka: Vec::new(),
         }
     }
 }
@@ -75,7 +78,14 @@ impl PortLayout {
     /// that the broker implementation hardcodes.
     pub fn has_avoided_port(&self, plan: &PortPlan) -> bool {
         let mut ports = plan.0.iter().flat_map(NodePorts::services);
-        ports.any(|(service, port)| self.fixed(service).is_none() && self.avoided.contains(&port))
+        ports.any(|(service, port)| {
+            self.moves_with_base(service, port) && self.avoided.contains(&port)
+        })
+    }
+
+    /// Whether a plan from another base has another port in place of this one.
+    pub fn moves_with_base(&self, service: Service, port: u16) -> bool {
+        self.fixed(service).is_none() && !self.kafka.contains(&port)
     }
 
     fn has(&self, service: Service) -> bool {
@@ -94,7 +104,11 @@ impl PortLayout {
         };
         let optional = |service| self.has(service).then(|| port(service));
         NodePorts {
-            kafka: port(Service::Kafka),
+            kafka: self
+                .kafka
+                .get(usize::from(position))
+                .copied()
+                .unwrap_or(port(Service::Kafka)),
             raft: port(Service::Raft),
             metrics: optional(Service::Metrics),
             search: optional(Service::Search),

@@ -254,6 +254,7 @@ impl Load {
         let record = NewRecord {
             key: None,
             value: Some(&self.value),
+            ..NewRecord::default()
         };
         let pushed = producer.push(partition, record, at);
         pushed.map(|_number| ()).map_err(|source| BenchError::Push {

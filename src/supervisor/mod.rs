@@ -37,12 +37,13 @@ pub use api::{
     is_error, last_line, traffic,
 };
 pub use control::election::leader_for;
-pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard, locate, wipe};
+pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard};
 pub use handle::launcher::{
     StopOutcome, SupervisorProcess, launch, launcher_gone, read_request, write_events,
 };
 pub use handle::profile::register_profiles;
 pub use handle::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
+pub use handle::stored_cluster::{locate, wipe};
 pub use process::init::run_as_init;
 pub use process::spawn::{ExitWatcher, Spawner, exec_engine, shell_command};
 pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
@@ -50,9 +51,11 @@ pub use process::user_command::{
     ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output,
 };
 pub use run::supervise;
+pub use startup::dry_run::{DryRun, dry_run};
 pub use startup::error::{PortConflict, StartError};
-pub use startup::prepare::{DryRun, dry_run, refuse_contradiction};
+pub use startup::prepare::refuse_contradiction;
 pub use state_dir::disk_faults::has_all_classes;
+pub use state_dir::project_state::{ProjectState, SeedState};
 pub use state_dir::user_dirs::{UserDirs, ensure_private};
 pub use state_dir::{
     ClusterDir, ClusterEntry, DirectoryError, abandoned, find, list, register, sweep,

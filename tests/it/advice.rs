@@ -25,7 +25,7 @@ fn hints(envelope: &Value) -> Vec<&str> {
 fn error_hints_suggest_start_for_killed_nodes_and_up_for_a_stopped_cluster() {
     let user = User::new();
     user.up(&[]);
-    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     user.ok(&["kill", "all"]);
     let (code, refused) = user.json(&["topic", "list"]);
     assert_eq!(code, 6, "{refused}");
@@ -63,7 +63,7 @@ fn the_up_command_explains_how_to_apply_new_options_to_an_already_running_cluste
     for command in advised {
         user.ok(&typed(command));
     }
-    user.ok(&["topic", "create", "wide"]);
+    user.ok(&["topic", "create", "wide", "--partitions", "3"]);
     let wide = user.data(&["topic", "describe", "wide"]);
     assert_eq!(wide["partitions"].as_array().unwrap().len(), 7);
     let (_, met) = user.json(&wish);
@@ -256,7 +256,7 @@ fn commands_default_to_the_only_running_cluster() {
 fn a_mistyped_topic_name_gets_a_did_you_mean_hint() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
-    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     for words in [
         &["topic", "describe", "oders"][..],
         &["topic", "delete", "oders"],
@@ -294,7 +294,7 @@ fn the_doctor_command_suggests_a_command_that_removes_a_leftover_supervisor_log(
 fn a_rejected_internal_topic_deletion_is_not_reported_as_quorum_loss() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
-    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     user.ok(&["produce", "orders", "--count", "1"]);
     let one = ["consume", "orders", "--from-beginning", "--max", "1"];
     user.ok(&[&one[..], &["--group", "g"]].concat());

@@ -52,6 +52,7 @@ async fn update(cluster: &Cluster, updates: std::ops::Range<u64>) {
             let record = NewRecord {
                 key: Some(key.as_bytes()),
                 value: Some(value.as_bytes()),
+                ..NewRecord::default()
             };
             match producer.push(ACCOUNTS.1, record, Instant::now()) {
                 Ok(_) => next += 1,

@@ -228,7 +228,7 @@ async fn creating_a_topic_succeeds_while_a_follower_node_is_paused() {
     let follower = NODES.into_iter().find(|node| node.to_string() != leader);
     let follower = follower.expect("three nodes");
     cluster.run(&format!("pause {follower}")).await;
-    goes_on(&cluster, "topic create t").await;
+    goes_on(&cluster, "topic create t --partitions 3").await;
 }
 
 #[tokio::test]
@@ -306,7 +306,7 @@ async fn a_node_that_is_cut_from_the_metadata_leader_still_learns_of_new_topics(
             .ok_or(format!("{seen:?} leads"))
     })
     .await;
-    cluster.run("topic create orders").await;
+    cluster.run("topic create orders --partitions 3").await;
     until("the node lists the topic", async || {
         let view = cluster.view(cut_off).await?;
         view.topic("orders").map(drop).ok_or(format!("{view:?}"))

@@ -190,7 +190,7 @@ fn a_cluster_started_with_nohup_keeps_running_after_sighup() {
     let mut up = Foreground::spawn(user.shell(&script));
     up.ready();
     up.signal(Signal::SIGHUP);
-    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     user.ok(&["down"]);
     assert!(up.child.wait().unwrap().success());
 }

@@ -42,7 +42,7 @@ fn the_heal_command_ends_one_fault_by_id_or_all_faults() {
     user.fails(&["heal", "4"], 5, "no active fault has the id 4");
     user.ok(&["heal"]);
     assert_eq!(active(&user), json!([]));
-    user.ok(&words("topic create orders"));
+    user.ok(&words("topic create orders --partitions 3"));
     user.ok(&words("produce orders --count 10"));
 }
 
@@ -104,7 +104,7 @@ fn a_full_disk_fault_does_not_survive_a_cluster_restart() {
     for command in [
         "down",
         "up -d",
-        "topic create orders",
+        "topic create orders --partitions 3",
         "produce orders --count 10",
     ] {
         user.ok(&words(command));

@@ -54,7 +54,7 @@ fn commands_for_a_stopped_cluster_do_not_reach_another_cluster_on_the_same_ports
 fn the_consume_command_does_not_read_from_a_new_cluster_that_reuses_the_same_ports() {
     let user = User::new();
     let dev = user.up(&[]);
-    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     user.run_with(&["produce", "orders"], b"first\n");
     let mut consumer = user.spawn(&["consume", "orders", "--from-beginning", "--follow"]);
     assert_eq!(consumer.ready(), "first");
@@ -97,7 +97,7 @@ fn an_ephemeral_cluster_does_not_use_the_default_ports() {
 fn a_stopped_cluster_keeps_its_records_when_restarted_on_other_ports() {
     let user = User::new();
     let before = user.up(&[]);
-    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     user.ok(&["produce", "orders", "--count", "10"]);
     user.fails(
         &["up", "-d", "--port-base", &base()],
@@ -254,7 +254,7 @@ fn a_cluster_starts_from_a_restored_backup_of_the_data_directory() {
     let (dir, backup) = (user.path("chosen"), user.path("backup"));
     let words = ["--nodes", "1", "--data-dir", dir.to_str().unwrap()];
     user.up(&words);
-    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     user.ok(&["down"]);
     std::fs::rename(&dir, &backup).unwrap();
     user.up(&words);
@@ -269,7 +269,7 @@ fn a_cluster_starts_from_a_restored_backup_of_the_data_directory() {
 fn topic_delete_fails_if_the_default_cluster_is_missing_even_if_another_is_running() {
     let user = User::new();
     user.up(&["--nodes", "1", "--cluster", "other"]);
-    user.ok(&["topic", "create", "orders"]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     user.fails(&["topic", "delete", "orders"], 6, "no cluster dev");
 }
 

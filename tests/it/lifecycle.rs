@@ -134,7 +134,15 @@ fn a_node_started_outside_the_supervisor_joins_the_cluster() {
     user.ok(&["kill", "3"]);
     for factor in ["1", "2", "3"] {
         let name = format!("copies-{factor}");
-        user.ok(&["topic", "create", &name, "--replication-factor", factor]);
+        user.ok(&[
+            "topic",
+            "create",
+            &name,
+            "--partitions",
+            "3",
+            "--replication-factor",
+            factor,
+        ]);
     }
     user.ok(&["start", "3"]);
     node.signal(Signal::SIGTERM);

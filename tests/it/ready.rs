@@ -109,7 +109,7 @@ fn every_client_command_works_while_the_first_node_is_paused_or_down() {
             "search TOPIC",
             "topic describe TOPIC",
             "topic alter TOPIC --partitions 4",
-            "topic create TOPIC2",
+            "topic create TOPIC2 --partitions 3",
             "topic list",
             "topic delete TOPIC",
             "bench --messages 100",

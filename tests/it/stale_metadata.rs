@@ -106,7 +106,7 @@ async fn delete_topics_succeeds_on_a_node_whose_stale_metadata_lacks_the_topic()
         node,
         ..
     } = StaleNode::after("cut").await;
-    cluster.run("topic create new").await;
+    cluster.run("topic create new --partitions 3").await;
     let stale = Admin::connect(cluster.kafka(node), 2 * SOON).await.unwrap();
     stale.delete_topic("new").await.unwrap();
     until("the topic is gone", async || {
@@ -137,7 +137,7 @@ async fn group_on_other_node(cluster: &Cluster, leader: NodeId) -> (&'static str
 async fn an_offset_commit_succeeds_while_the_coordinator_is_cut_off_from_the_metadata_leader() {
     for (fault, link) in [("cut", ".."), ("reset", "=")] {
         let cluster = Cluster::up(Data::Ephemeral).await;
-        cluster.run("topic create orders").await;
+        cluster.run("topic create orders --partitions 3").await;
         let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
         let (group, coordinator) = group_on_other_node(&cluster, leader).await;
         let commit = async |offset| {
@@ -156,7 +156,7 @@ async fn an_offset_commit_succeeds_while_the_coordinator_is_cut_off_from_the_met
 #[tokio::test]
 async fn a_coordinator_with_stale_metadata_returns_no_offset_of_a_deleted_topic() {
     let cluster = Cluster::up(Data::Ephemeral).await;
-    cluster.run("topic create orders").await;
+    cluster.run("topic create orders --partitions 3").await;
     let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
     let (group, coordinator) = group_on_other_node(&cluster, leader).await;
     let commit = async |offset| {
@@ -173,7 +173,7 @@ async fn a_coordinator_with_stale_metadata_returns_no_offset_of_a_deleted_topic(
         .run(&format!("net cut {leader}..{}", coordinator.node))
         .await;
     cluster.run("topic delete orders").await;
-    cluster.run("topic create orders").await;
+    cluster.run("topic create orders --partitions 3").await;
     let commit_at_once = until("the group commits", async || commit(3).await);
     let (first, ()) = tokio::join!(until("the coordinator answers", committed), commit_at_once);
     assert_ne!(first, Some(7));

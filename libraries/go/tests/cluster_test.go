@@ -140,4 +140,8 @@ func TestEachFaultHasAMethod(t *testing.T) {
 	}) {
 		t.Fatal(active)
 	}
+	check(t, cluster.Reset())
+	if data, err = cluster.Command("faults"); string(data) != "[]" {
+		t.Fatal(string(data), err)
+	}
 }

@@ -21,10 +21,11 @@ class ChronikError(Exception):
         self.hints = list(hints)
 
 
-def start(nodes=3, like=None):
+def start(nodes=None, like=None):
     """Returns a ready cluster. With like="kafka", failovers take as long as in Apache Kafka."""
     name = f"test-{uuid.uuid4().hex[:12]}"
-    words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links", "--nodes", nodes]
+    words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links"]
+    words += [] if nodes is None else ["--nodes", nodes]
     supervisor = _spawn(name, words + (["--like", like] if like else []))
     # A forked child would keep the pipe open, and with it the cluster.
     os.register_at_fork(after_in_child=supervisor.stdin.close)
@@ -94,6 +95,10 @@ class Cluster:
     def heal(self, fault=None):
         """Ends the fault with this id. Without one, ends all, and starts the nodes that are down."""
         self.command("heal", *([] if fault is None else [fault]))
+
+    def reset(self):
+        """Ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again."""
+        self.command("reset")
 
     def verdict(self, *expect, strict=False, allow_unacked=False, settle=None):
         """Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too."""

@@ -6,7 +6,7 @@ from . import start
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "chronik(nodes=3, like=None): options of the chronik fixture")
+    config.addinivalue_line("markers", "chronik(nodes=None, like=None): options of the chronik fixture")
 
 
 @pytest.fixture

@@ -108,3 +108,20 @@ def test_each_fault_has_a_method(chronik):
         "lose-response produce",
         "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2",
     ]
+
+
+def test_reset_restores_the_seed_and_discards_the_traffic(tmp_path, monkeypatch):
+    (tmp_path / "chronik.toml").write_text('ports = [9092]\n[topics.orders]\nseed = "seed"')
+    (tmp_path / "seed").write_text('{"value": "seed"}')
+    monkeypatch.chdir(tmp_path)
+    with start() as cluster:
+        (node,) = cluster.command("status")["nodes"]
+        assert node["ports"]["kafka"] != 9092
+        producer = Producer({"bootstrap.servers": cluster.bootstrap_servers, "enable.idempotence": True})
+        produce(producer, range(10))
+        monkeypatch.chdir("/")
+        cluster.reset()
+        assert cluster.verdict()["verdict"] == "unknown"
+        produce(producer, range(2))
+        assert cluster.command("consume", "orders", "--from-beginning")["count"] == 3
+        assert cluster.verdict()["verdict"] == "pass"

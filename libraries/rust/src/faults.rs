@@ -93,6 +93,11 @@ impl Cluster {
         self.command(&["heal"]).map(drop)
     }
 
+    /// Ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again.
+    pub fn reset(&self) -> Result<(), Error> {
+        self.command(&["reset"]).map(drop)
+    }
+
     fn signal(&self, action: &str, selector: &str) -> Result<Vec<FaultId>, Error> {
         let result = self.command(&[action, selector])?;
         let ids = result["fault_ids"].as_array().into_iter().flatten();

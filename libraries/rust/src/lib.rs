@@ -14,20 +14,12 @@ pub use serde_json::Value;
 /// Longer than the time that the supervisor gives its nodes to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Options<'a> {
-    pub nodes: u32,
+    /// `None`: as in chronik.toml, or 3.
+    pub nodes: Option<u32>,
     /// With `"kafka"`, failovers take as long as in Apache Kafka.
     pub like: Option<&'a str>,
-}
-
-impl Default for Options<'_> {
-    fn default() -> Self {
-        Self {
-            nodes: 3,
-            like: None,
-        }
-    }
 }
 
 /// Runs until it is dropped, or this process ends.
@@ -44,7 +36,7 @@ impl Cluster {
         let name = format!("test-{:012x}", RandomState::new().hash_one(()) >> 16);
         let supervisor = process(&name, &["up"])
             .args(["--until-stdin-closes", "--ephemeral", "--client-links"])
-            .arg(format!("--nodes={}", options.nodes))
+            .args(options.nodes.map(|nodes| format!("--nodes={nodes}")))
             .args(options.like.map(|like| format!("--like={like}")))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -24,7 +24,7 @@ fn a_producer_survives_a_leader_kill() -> Result<(), Error> {
 #[test]
 fn no_traffic_does_not_pass_and_close_removes_the_cluster() -> Result<(), Error> {
     let cluster = Cluster::start(Options {
-        nodes: 1,
+        nodes: Some(1),
         like: Some("kafka"),
     })?;
     assert!(!cluster.verdict(&[])?.passed());
@@ -41,7 +41,7 @@ fn errors_have_a_message_and_hints() -> Result<(), Error> {
     let text = cluster.kill("9").unwrap_err().to_string();
     assert!(text.contains("node-9") && text.contains("hint: "), "{text}");
     let options = Options {
-        nodes: 0,
+        nodes: Some(0),
         like: None,
     };
     assert_eq!(Cluster::start(options).unwrap_err().code, "USAGE");
@@ -91,5 +91,7 @@ fn each_fault_has_a_method() -> Result<(), Error> {
             "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2",
         ]
     );
+    cluster.reset()?;
+    assert_eq!(cluster.command(&["faults"])?.to_string(), "[]");
     Ok(())
 }

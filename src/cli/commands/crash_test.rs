@@ -15,6 +15,7 @@ use super::verdict::{self, VerdictArgs};
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::launch;
+use crate::cli::context::project::Project;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
@@ -41,11 +42,11 @@ const OUTPUT_LINES: usize = 10;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    mut_arg("expect", |rule| rule.required(true)),
     after_help = "Example:\n  chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./service",
     after_long_help = "\
 CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. It is killed and started
 again many times. The first round that fails ends the test, and is explained in report/report.html.
+A feed and a rule are required, as options or in the table [crash-test] of chronik.toml.
 
 Exit codes:
   0  all rounds that apply have passed
@@ -59,11 +60,7 @@ Examples:
 )]
 pub struct Args {
     /// Write numbered records to this topic: {"id": N} with the key N, or the lines of FILE as values
-    #[arg(
-        long,
-        value_name = "TOPIC[=FILE]",
-        required_unless_present = "feed_command"
-    )]
+    #[arg(long, value_name = "TOPIC[=FILE]")]
     feed: Vec<String>,
     /// A shell command that writes $FEED_COUNT records, numbered from $FEED_FIRST
     #[arg(long, value_name = "COMMAND", conflicts_with = "feed")]
@@ -101,20 +98,24 @@ fn round_parser() -> impl TypedValueParser<Value = Round> {
 
 /// Runs the `crash-test` command: starts a cluster and tests the user's service against it under a series of faults.
 /// Fails if the cluster or the service does not start. A failed test is reported in the result, not as an error.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
     // Removes the clusters of killed commands. An error is ignored: old clusters do no harm.
     drop(sweep(&user_dirs()));
-    let (request, feed) = (args.request(printer)?, args.feed()?);
+    let mut project = args.options.project()?;
+    args.complete_from(&project)?;
+    let (request, feed) = (args.request(printer, &project)?, args.feed()?);
+    args.adapt_topics(printer, &mut project, &feed);
     let report = block_on(async {
         let mut signals = termination_signals()?;
-        let (mut launched, _) = launch::ready(printer, launch::start(&request).await?).await?;
+        let (mut launched, ready) = launch::with_project(printer, &request, &project).await?;
+        ready.warn(printer);
         let cluster = Cluster {
             name: request.cluster,
         };
         let failed = |source| Failure::system("cannot watch the processes of the service", &source);
         let reaper = UserCommand::reaper(cluster.name.as_str()).map_err(failed)?;
         let report = tokio::select! {
-            report = test(printer, args, feed, &cluster) => report,
+            report = test(printer, &args, feed, &cluster) => report,
             () = signals.next() => Err(Failure::interrupted()),
             () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
         };
@@ -183,15 +184,60 @@ async fn test(
 }
 
 impl Args {
-    fn request(&self, printer: &Printer) -> Result<LaunchRequest, Failure> {
-        let engine = self.options.engine.installed(printer)?.unwrap_or_default();
+    fn complete_from(&mut self, project: &Project) -> Result<(), Failure> {
+        let lacks_feed = |args: &Self| args.feed.is_empty() && args.feed_command.is_none();
+        if lacks_feed(self) {
+            (self.feed, self.feed_command) = (project.feed.clone(), project.feed_command.clone());
+        }
+        if self.verdict.expect.is_empty() {
+            self.verdict.expect.clone_from(&project.expect);
+        }
+        if lacks_feed(self) || self.verdict.expect.is_empty() {
+            return Err(Failure::usage("crash-test needs a feed and a rule").hint("such as --feed orders --expect 'orders -> invoices', or the table [crash-test] in chronik.toml"));
+        }
+        Ok(())
+    }
+
+    /// Reconciles the topics of the project with those of the test. The topics of rules get no seed, because its ids
+    /// could equal those of the feed, and so hide a loss.
+    fn adapt_topics(&mut self, printer: &Printer, project: &mut Project, feed: &FeedPlan) {
+        for (name, partitions) in &self.topic {
+            project
+                .topics
+                .entry(name.clone())
+                .and_modify(|topic| topic.partitions = Some(*partitions));
+        }
+        let sides = self.verdict.expect.iter().flat_map(Rule::sides);
+        let in_rules =
+            sides.filter_map(|side| side.topic(|name| project.topics.contains_key(name)));
+        for name in in_rules
+            .map(str::to_owned)
+            .chain(feed.topics.keys().cloned())
+            .collect::<Vec<_>>()
+        {
+            if project.seeds.remove(&name).is_some() {
+                printer.say(format!(
+                    "topic {name} is part of the test, so it is not seeded"
+                ));
+            }
+            if let Some(topic) = project.topics.get_mut(&name) {
+                self.topic
+                    .push((name, *topic.partitions.get_or_insert(PARTITIONS)));
+            }
+        }
+    }
+
+    fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
+        let options = self.options.or_from(project);
+        let engine = options.engine.installed(printer)?.unwrap_or_default();
         let slow_failover = engine
             .has(Capability::OwnSettings)
             .then_some(defaults::LIKE_KAFKA);
         Ok(LaunchRequest {
-            nodes: Some(self.options.nodes.unwrap_or_else(|| engine.default_nodes())),
-            ports: self.options.ports(PlanPolicy::Random),
-            settings: self.options.settings(&engine, slow_failover)?,
+            nodes: Some(options.nodes.unwrap_or_else(|| engine.default_nodes())),
+            ports: options.ports(PlanPolicy::Random),
+            settings: options.settings(&engine, slow_failover)?,
+            kafka_ports: options.kafka_ports,
             timeout: engine.ready_within(),
             engine: Some(engine),
             client_links: true,

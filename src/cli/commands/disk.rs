@@ -77,7 +77,7 @@ struct LossArgs {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     match &args.what {
         DiskCommand::Fill { target, lasting } => inject(
-            &target.cluster.choose(printer),
+            &target.cluster.choose(printer)?,
             &target.select,
             DiskFault::Full,
             *lasting,
@@ -94,7 +94,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 fn destroy(args: &LossArgs, fault: DiskFault) -> CommandResult {
-    let cluster = args.target.cluster.named();
+    let cluster = args.target.cluster.named()?;
     if !cluster.spec()?.ephemeral && !args.accept_loss {
         let message = format!(
             "cluster {} is stored, and would lose the records that only this node has",

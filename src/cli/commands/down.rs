@@ -97,9 +97,9 @@ fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
     }
     // `--wipe` deletes data, so it acts only on the cluster that the user named, or on `dev`.
     let cluster = if args.wipe {
-        args.cluster.named()
+        args.cluster.named()?
     } else {
-        args.cluster.choose(printer)
+        args.cluster.choose(printer)?
     };
     cluster.require_in(data_dir)?;
     Ok(vec![cluster.name])

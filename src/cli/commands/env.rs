@@ -47,7 +47,7 @@ enum Shell {
 /// Prints a shell script that sets the environment variables with which clients connect to the cluster. Fails if the
 /// cluster's saved configuration cannot be loaded.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer);
+    let cluster = args.cluster.choose(printer)?;
     let variables = variables(&cluster.spec()?);
     let stopped = (!args.unset && cluster.is_stopped()).then(|| {
         let up = cluster.command("up -d");

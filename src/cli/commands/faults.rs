@@ -18,7 +18,7 @@ pub struct Args {
 
 /// Lists the active faults. Fails if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer);
+    let cluster = args.cluster.choose(printer)?;
     let status = block_on(async { Ok(cluster.connect().await?.status().await?) })?;
     let faults = status.faults;
     let outcome = Outcome::new(render::to_json(&faults));

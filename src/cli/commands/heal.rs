@@ -34,7 +34,7 @@ pub struct Args {
 /// Ends one fault or all. Fails if the cluster is not running, the id is unknown, or a node does not start.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
-        let handle = args.cluster.choose(printer).connect().await?;
+        let handle = args.cluster.choose(printer)?.connect().await?;
         let loss = handle.dir().loss_of_all_data();
         let ended = handle
             .heal(args.id.map(FaultId).map_or(HealScope::All, HealScope::One))

@@ -146,7 +146,7 @@ fn act(
     (cluster, select, lasting): (&ClusterNameArgs, &Selector, Option<Duration>),
 ) -> CommandResult {
     block_on(async {
-        let handle = cluster.choose(printer).connect().await?;
+        let handle = cluster.choose(printer)?.connect().await?;
         let starts = matches!(action, NodeAction::Start | NodeAction::Restart);
         let loss = handle.dir().loss_of_all_data().filter(|_| starts);
         let mut acted = handle.act(action, select.clone(), lasting).await?;

@@ -60,9 +60,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         let cluster = if args.accept_loss {
             // `--accept-loss` can lose records, so it repairs only the cluster that the user named,
             // or `dev`.
-            args.cluster.named()
+            args.cluster.named()?
         } else {
-            args.cluster.choose(printer)
+            args.cluster.choose(printer)?
         };
         let handle = cluster.connect().await?;
         cluster.spec_with(Capability::Storage, "repair")?;

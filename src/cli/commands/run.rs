@@ -17,6 +17,7 @@ use crate::cli::context::client_options::Timing;
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::launch;
+use crate::cli::context::project::Project;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
@@ -79,9 +80,11 @@ pub struct Args {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
     drop(sweep(&user_dirs()));
-    let request = args.request(printer)?;
+    let project = args.options.project()?;
+    let request = args.request(printer, &project)?;
     block_on(async {
-        let (mut launched, status) = launch::ready(printer, launch::start(&request).await?).await?;
+        let (mut launched, ready) = launch::with_project(printer, &request, &project).await?;
+        ready.warn(printer);
         let cluster = Cluster {
             name: request.cluster,
         };
@@ -95,8 +98,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         }
         launched.stop().await?;
         let mut outcome = outcome?;
-        outcome.data["formation_ms"] = json!(status.took_ms);
-        outcome.data["nodes"] = json!(status.nodes.len());
+        outcome.data["formation_ms"] = json!(ready.status.took_ms);
+        outcome.data["nodes"] = json!(ready.status.nodes.len());
         Ok(outcome)
     })
 }
@@ -130,15 +133,17 @@ fn keep_logs(printer: &Printer, dir: &ClusterDir) {
 }
 
 impl Args {
-    fn request(&self, printer: &Printer) -> Result<LaunchRequest, Failure> {
-        let engine = self.options.engine.installed(printer)?.unwrap_or_default();
-        let nodes = self.options.nodes.unwrap_or_else(|| engine.default_nodes());
+    fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
+        let options = self.options.or_from(project);
+        let engine = options.engine.installed(printer)?.unwrap_or_default();
+        let nodes = options.nodes.unwrap_or_else(|| engine.default_nodes());
         self.check_faults(&engine, nodes)?;
         let like = self.like.and_then(|like| like.setting(printer, &engine));
         Ok(LaunchRequest {
             nodes: Some(nodes),
-            ports: self.options.ports(PlanPolicy::Random),
-            settings: self.options.settings(&engine, like)?,
+            ports: options.ports(PlanPolicy::Random),
+            settings: options.settings(&engine, like)?,
+            kafka_ports: options.kafka_ports,
             timeout: engine.ready_within(),
             engine: Some(engine),
             client_links: !self.faults.is_empty() || self.verdict.are_given(),

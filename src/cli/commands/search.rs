@@ -55,7 +55,7 @@ pub struct Args {
 
 /// Searches a topic. Fails if no node responds, or the query is rejected.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer);
+    let cluster = args.cluster.choose(printer)?;
     let answer = block_on(ask(args, &cluster))?;
     let found: SearchResponse = serde_json::from_slice(&answer).map_err(|_| not_a_node())?;
     printer.say(summary(args, &found));

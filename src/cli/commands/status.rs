@@ -45,7 +45,7 @@ pub struct Args {
 /// Prints the cluster's status. Fails if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
-        let handle = args.cluster.choose(printer).connect().await?;
+        let handle = args.cluster.choose(printer)?.connect().await?;
         if args.watch {
             return watch(printer, &handle).await;
         }

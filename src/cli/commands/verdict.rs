@@ -53,7 +53,7 @@ pub struct VerdictArgs {
     /// 'A -> B': each key of topic A is in topic B; '=>': exactly once; 'A.id -> B.order_id': JSON fields;
     /// 'A -> B|C': in either; 'A.id -> B.id in order'; 'A -> exec:COMMAND': in the lines that it prints
     #[arg(long, value_name = "RULE", help_heading = "Verdict")]
-    expect: Vec<Rule>,
+    pub expect: Vec<Rule>,
     /// Count warnings as errors
     #[arg(long, help_heading = "Verdict")]
     strict: bool,
@@ -98,7 +98,7 @@ impl VerdictArgs {
 /// not running or records no traffic, or its topics cannot be read.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let report = block_on(check(
-        &args.cluster.choose(printer),
+        &args.cluster.choose(printer)?,
         &args.verdict.options(),
     ))?;
     Ok(outcome(printer, &report, args.verdict.report.as_deref()))

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::project;
 use crate::cli::output::advice::{advice, command};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
@@ -17,24 +18,27 @@ use crate::supervisor::{
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClusterNameArgs {
-    /// Cluster name [default: dev]
+    /// Cluster name [default: that of chronik.toml, or dev]
     #[arg(long, value_name = "NAME", env = "CHRONIK_CLUSTER")]
     cluster: Option<ClusterName>,
 }
 
 impl ClusterNameArgs {
-    /// The cluster named by `--cluster`, by default `dev`. If `dev` does not exist and exactly one
-    /// cluster is running, the default is that cluster.
-    pub fn choose(&self, printer: &Printer) -> Cluster {
-        let named = self.named();
-        if self.cluster.is_some() || find(&user_dirs(), &named.name).is_some() {
-            return named;
+    /// Like [`Self::named`]. But outside a project, if `dev` does not exist and exactly one cluster is running, the
+    /// default is that cluster.
+    pub fn choose(&self, printer: &Printer) -> Result<Cluster, Failure> {
+        let named = self.named()?;
+        if self.is_given()
+            || environment::project_file().is_some()
+            || find(&user_dirs(), &named.name).is_some()
+        {
+            return Ok(named);
         }
         // An error is ignored here: the command reads the same directories later and reports it.
         let mut running = clusters().unwrap_or_default();
         running.retain(|entry| entry.dir.is_locked());
         if running.len() != 1 {
-            return named;
+            return Ok(named);
         }
         let name = running.remove(0).name;
         if printer.format == Format::Text {
@@ -42,16 +46,22 @@ impl ClusterNameArgs {
                 "using cluster {name}, the only one that is running"
             ));
         }
-        Cluster { name }
+        Ok(Cluster { name })
     }
 
-    /// Returns the cluster named by `--cluster`, or `dev` if the option is absent. The choice does not depend on which
-    /// clusters are running, so use this for commands that create clusters or delete data.
-    pub fn named(&self) -> Cluster {
-        let dev = || "dev".parse().expect("the name is valid");
-        Cluster {
-            name: self.cluster.clone().unwrap_or_else(dev),
-        }
+    /// The cluster of `--cluster`, else that of the project file, else `dev`. Fails if the project file gives no usable name.
+    pub fn named(&self) -> Result<Cluster, Failure> {
+        let name = match &self.cluster {
+            Some(name) => name.clone(),
+            None => project::cluster_name()?
+                .unwrap_or_else(|| "dev".parse().expect("the name is valid")),
+        };
+        Ok(Cluster { name })
+    }
+
+    /// Whether `--cluster` or its variable is set.
+    pub fn is_given(&self) -> bool {
+        self.cluster.is_some()
     }
 }
 

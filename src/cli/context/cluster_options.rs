@@ -3,6 +3,8 @@
 use std::num::NonZeroU16;
 
 use super::engine::EngineArgs;
+use super::project::Project;
+use crate::cli::output::environment;
 use crate::cli::output::outcome::Failure;
 use crate::model::{Capability, ClusterSpec, Engine, Settings, defaults};
 use crate::ports::PlanPolicy;
@@ -26,21 +28,55 @@ pub struct ClusterOptions {
     pub set: Vec<String>,
     #[command(flatten)]
     pub engine: EngineArgs,
+    /// From the project file.
+    #[arg(skip)]
+    pub kafka_ports: Vec<u16>,
+    #[arg(skip)]
+    file_settings: Vec<String>,
 }
 
 impl ClusterOptions {
-    /// How to choose ports: from `--port-base` if it is given, otherwise by `default`.
-    pub fn ports(&self, default: PlanPolicy) -> PlanPolicy {
-        self.port_base
-            .map_or(default, |base| PlanPolicy::Asked(base.get()))
+    /// Loads the project file, if there is one. Fails with the line of its first mistake.
+    pub fn project(&self) -> Result<Project, Failure> {
+        Project::load(environment::project_file(), self.engine.engine.as_deref())
     }
 
-    /// Merges the settings in `CHRONIK_SET`, `--set` and `implied` (from an option such as `--like`); later
+    /// Takes from the project file what no option or variable has set.
+    pub fn or_from(&self, project: &Project) -> Self {
+        let mut options = self.clone();
+        options.nodes = self.nodes.or(project.nodes);
+        options.file_settings.clone_from(&project.settings);
+        if self.port_base.is_none() {
+            (options.port_base, options.kafka_ports) = (project.port_base, project.ports.clone());
+        }
+        let EngineArgs { engine, paths } = &mut options.engine;
+        if engine.is_none() || *engine == project.engine {
+            engine.clone_from(&project.engine);
+            paths.engine_home = paths.engine_home.take().or(project.engine_home.clone());
+        }
+        options
+    }
+
+    /// How to choose ports: from `--port-base` if it is given, otherwise by `default`.
+    pub fn ports(&self, default: PlanPolicy) -> PlanPolicy {
+        match self.port_base {
+            Some(base) => PlanPolicy::Asked(base.get()),
+            None if self.kafka_ports.is_empty() => default,
+            // The default ports of the other services, such as 9093, are often among those that projects choose for Kafka.
+            None => PlanPolicy::Random,
+        }
+    }
+
+    /// Merges the settings of the project file, `CHRONIK_SET`, `--set` and `implied` (from an option such as `--like`); later
     /// ones win. Fails for a key or value that the engine does not accept.
     pub fn settings(&self, engine: &Engine, implied: Option<&str>) -> Result<Settings, Failure> {
         // clap reads the variable only if the option is absent.
-        let variable = crate::cli::output::environment::settings();
-        let words = variable.split_terminator(',');
+        let variable = environment::settings();
+        let words = self
+            .file_settings
+            .iter()
+            .map(String::as_str)
+            .chain(variable.split_terminator(','));
         let words = words
             .chain(self.set.iter().map(String::as_str))
             .chain(implied);

@@ -1,8 +1,12 @@
 //! Launches a supervisor in its own process, and waits until its cluster is ready.
 
-use super::cluster::user_dirs;
+use std::time::Instant;
+
+use super::cluster::{Cluster, user_dirs};
+use super::project::Project;
+use super::project::setup::ProjectSetup;
 use crate::cli::output::outcome::{Failure, Outcome};
-use crate::cli::output::printer::Printer;
+use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render;
 use crate::cli::output::render::progress::StartProgress;
 use crate::supervisor::{
@@ -50,6 +54,87 @@ pub async fn ready(
     }
 }
 
+/// Starts a cluster, and waits until it is ready and has the project's topics. Stops it and fails if a step fails.
+pub async fn with_project(
+    printer: &Printer,
+    request: &LaunchRequest,
+    project: &Project,
+) -> Result<(SupervisorProcess, ReadyCluster), Failure> {
+    let (launched, status) = ready(printer, start(request).await?).await?;
+    let set_up = tokio::select! {
+        set_up = ReadyCluster::set_up(status, project) => set_up,
+        _ = tokio::signal::ctrl_c() => Err(Failure::interrupted()),
+    };
+    match set_up {
+        Ok(cluster) => Ok((launched, cluster)),
+        Err(failure) => {
+            launched.stop().await?;
+            Err(failure)
+        }
+    }
+}
+
+/// A cluster that has the topics of its project.
+#[derive(Debug)]
+pub struct ReadyCluster {
+    pub status: ClusterStatus,
+    /// The differences from the project file that could not be applied.
+    pub warnings: Vec<String>,
+}
+
+impl ReadyCluster {
+    /// Applies the project file to a started cluster, and adds the time for that to its status. Fails if the brokers
+    /// reject a change or do not answer.
+    pub async fn set_up(mut status: ClusterStatus, project: &Project) -> Result<Self, Failure> {
+        let mut warnings = Vec::new();
+        if project.path.is_some() && has_majority(&status) {
+            let (began, name) = (
+                Instant::now(),
+                status
+                    .cluster
+                    .parse()
+                    .expect("a running cluster has a valid name"),
+            );
+            warnings = ProjectSetup::lock(project, &Cluster { name })
+                .await?
+                .apply()
+                .await?;
+            status.took_ms = status
+                .took_ms
+                .map(|ms| ms + began.elapsed().as_secs_f64() * 1e3);
+        } else if !project.topics.is_empty() {
+            warnings.push(
+                "the topics of the project file are not set up yet; `up` without --wait does that"
+                    .into(),
+            );
+        }
+        Ok(Self { status, warnings })
+    }
+
+    /// Prints the warnings on stderr, for a command whose outcome is something else.
+    pub fn warn(&self, printer: &Printer) {
+        for warning in &self.warnings {
+            printer.warn(format!("warning: {warning}"));
+        }
+    }
+
+    /// Prints the address of the browser page on stderr, and returns the READY line with the warnings.
+    pub fn announce(self, printer: &Printer) -> Outcome {
+        if let Some(url) = self
+            .status
+            .page_url()
+            .filter(|_| printer.format == Format::Text)
+        {
+            printer.say(format!("browser page: {url}"));
+        }
+        reached(&self.status).with_warnings(self.warnings)
+    }
+}
+
+fn has_majority(status: &ClusterStatus) -> bool {
+    status.ready_nodes() * 2 > status.nodes.len()
+}
+
 /// Detaches from a cluster: it keeps running when this process exits. Fails if the supervisor has closed its
 /// stdin.
 pub async fn detach(launched: SupervisorProcess) -> Result<(), Failure> {
@@ -65,12 +150,15 @@ pub fn reached(status: &ClusterStatus) -> Outcome {
 /// Formats the `READY cluster=... nodes=...` line, a stable interface for scripts. `nodes` counts the ready nodes.
 /// If no majority is ready, as is possible with `--wait none`, the line begins with STARTED instead.
 pub fn ready_line(status: &ClusterStatus) -> String {
-    let has_majority = status.ready_nodes() * 2 > status.nodes.len();
     // Another engine may have a leader that it does not show.
     let no_leader = status.engine.as_ref().map_or("none", |_| "unknown");
     format!(
         "{} cluster={} nodes={} leader={} took={:.2}s bootstrap={}",
-        if has_majority { "READY" } else { "STARTED" },
+        if has_majority(status) {
+            "READY"
+        } else {
+            "STARTED"
+        },
         status.cluster,
         status.ready_nodes(),
         status.leader.as_deref().unwrap_or(no_leader),

@@ -7,5 +7,6 @@ pub mod duration;
 pub mod engine;
 pub mod launch;
 pub mod open_files;
+pub mod project;
 pub mod runtime;
 pub mod target;

@@ -9,15 +9,17 @@ use super::cluster::{Cluster, ClusterNameArgs, user_dirs};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::similar;
+use crate::client::admin::{BrokerAddresses, ClusterAdmin};
 use crate::client::bootstrap::{self, BootstrapError};
 use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless};
-use crate::model::{Capability, ClusterSpec, NodeId};
+use crate::model::{Capability, ClusterSpec, NodeId, similar};
 use crate::supervisor::{find, register_profiles};
 
 /// After this time without a leader, a partition is reported as unavailable. An election takes less
 /// than a second, so the partition will not get a leader by itself.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
+/// Longer than a failover of Apache Kafka.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between two checks for leaders, and the timeout of a request for metadata.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -33,6 +35,7 @@ pub struct TargetArgs {
 #[derive(Debug)]
 pub struct Target {
     pub brokers: Vec<SocketAddr>,
+    addresses: BrokerAddresses,
     /// A directory on the disk of the nodes, for measuring how long a sync takes. The temporary
     /// directory if the disk of the nodes is unknown.
     pub disk: PathBuf,
@@ -40,6 +43,8 @@ pub struct Target {
     pub searchless: bool,
     /// See [`Capability::ReadyTopics`]. False with `--bootstrap`.
     pub has_ready_topics: bool,
+    /// See [`Capability::OwnSettings`]. False with `--bootstrap`.
+    pub has_own_settings: bool,
     /// `None` with `--bootstrap`.
     cluster: Option<Cluster>,
 }
@@ -53,7 +58,7 @@ impl TargetArgs {
     pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
         match self.bootstrap {
             Some(_) => self.resolve(printer).await,
-            None => Target::of(self.cluster.named()).await,
+            None => Target::of(self.cluster.named()?).await,
         }
     }
 
@@ -63,16 +68,18 @@ impl TargetArgs {
     /// The default cluster is `dev`. If `dev` does not exist and exactly one cluster is running, uses that one.
     pub async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
         let Some(list) = &self.bootstrap else {
-            return Target::of(self.cluster.choose(printer)).await;
+            return Target::of(self.cluster.choose(printer)?).await;
         };
-        let brokers = bootstrap::parse(list).await;
+        let brokers = bootstrap::parse(list).await.map_err(|error| {
+            Failure::usage(format!("--bootstrap: {error}")).hint("such as 127.0.0.1:9092")
+        })?;
         Ok(Target {
-            brokers: brokers.map_err(|error| {
-                Failure::usage(format!("--bootstrap: {error}")).hint("such as 127.0.0.1:9092")
-            })?,
+            addresses: BrokerAddresses::Bootstrap(brokers.clone()),
+            brokers,
             disk: environment::temp_dir(),
             searchless: false,
             has_ready_topics: false,
+            has_own_settings: false,
             cluster: None,
         })
     }
@@ -103,14 +110,41 @@ impl Target {
         let data =
             find(&user_dirs(), &cluster.name).map(|directory| directory.node_data(NodeId(1)));
         Ok(Self {
+            addresses: BrokerAddresses::direct(&spec.ports.0),
             brokers: spec.node_ids().map(address).collect(),
             disk: data
                 .filter(|data| data.is_dir())
                 .unwrap_or_else(environment::temp_dir),
             searchless: spec.ports.0.iter().all(|ports| ports.search.is_none()),
             has_ready_topics: spec.engine.has(Capability::ReadyTopics),
+            has_own_settings: spec.engine.has(Capability::OwnSettings),
             cluster: Some(cluster),
         })
+    }
+
+    /// Runs admin requests, and repeats them while leaders move. Fails with "cannot {doing}" if a broker rejects them,
+    /// or after [`ADMIN_TIMEOUT`].
+    pub async fn admin<T>(
+        &self,
+        doing: &str,
+        work: impl AsyncFn(&ClusterAdmin) -> Result<T, CallError>,
+    ) -> Result<T, Failure> {
+        match self.addresses.retry(ADMIN_TIMEOUT, work).await {
+            Err(error @ CallError::Client(ClientError::Refused { .. })) => {
+                Err(self.silent(&[error]))
+            }
+            result => result.map_err(|error| self.refused(doing, &error)),
+        }
+    }
+
+    /// Fails if the topic does not exist, or no broker answers.
+    pub async fn require_topic(&self, name: &str) -> Result<(), Failure> {
+        let exists = self
+            .admin("list the topics", async |admin| {
+                Ok(admin.topic(name).is_ok())
+            })
+            .await?;
+        exists.then_some(()).ok_or_else(|| self.no_topic(name))
     }
 
     /// Converts a bootstrap error into the CLI error that no broker answers.

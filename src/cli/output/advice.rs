@@ -19,7 +19,11 @@ const PORTS: &str = "chronik-dev ports shows which process uses which port";
 /// its arguments.
 pub fn command(cluster: &str, words: &str) -> String {
     match cluster {
-        "dev" if environment::default_cluster() == "dev" => format!("chronik-dev {words}"),
+        "dev"
+            if environment::default_cluster() == "dev" && environment::project_file().is_none() =>
+        {
+            format!("chronik-dev {words}")
+        }
         name => format!("chronik-dev {words} --cluster {name}"),
     }
 }

@@ -9,6 +9,7 @@ use crate::supervisor::{ClusterName, UserDirs, ensure_private};
 
 /// The variable in which each `run` passes the name of its cluster to its command, separated by spaces.
 const RUN_CLUSTERS: &str = "CHRONIK_RUN_CLUSTERS";
+pub const PROJECT_FILE: &str = "chronik.toml";
 
 /// The user's preference for color; see <https://no-color.org> and
 /// <https://bixense.com/clicolors>.
@@ -68,6 +69,20 @@ pub fn default_cluster() -> String {
     set("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
 }
 
+/// The project file: `CHRONIK_PROJECT`, or else the nearest one from the working directory upwards. `None` if there is
+/// none, or if the variable is `none`.
+pub fn project_file() -> Option<PathBuf> {
+    match set("CHRONIK_PROJECT") {
+        Some(name) if name == "none" => None,
+        Some(name) => Some(std::fs::canonicalize(&name).unwrap_or(name.into())),
+        None => std::env::current_dir()
+            .ok()?
+            .ancestors()
+            .map(|dir| dir.join(PROJECT_FILE))
+            .find(|file| file.symlink_metadata().is_ok()),
+    }
+}
+
 /// Whether `cluster` was created by a `chronik-dev run` that is an ancestor of this process.
 pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
     set(RUN_CLUSTERS).is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
@@ -109,6 +124,11 @@ pub fn shell() -> Option<String> {
 /// The path in the environment variable `key`, such as `KAFKA_HOME`. `None` if it is not set.
 pub fn directory(key: &str) -> Option<PathBuf> {
     set(key).map(PathBuf::from)
+}
+
+/// The value of a variable that a file of the user names. `None` if it is unset or empty.
+pub fn variable(key: &str) -> Option<String> {
+    set(key)
 }
 
 /// The directories in `PATH`.

@@ -17,8 +17,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::configs::TOPIC;
+use super::configs::{BROKER, ConfigSource, TOPIC};
 use super::{Admin, topic_name};
+use crate::client::ErrorCode;
 use crate::client::api::InVersion;
 use crate::client::error::CallError;
 use crate::model::{NodeId, TopicId};
@@ -36,9 +37,36 @@ impl Admin {
         topic: &str,
         configs: impl IntoIterator<Item = (String, Option<String>)>,
     ) -> Result<(), CallError> {
+        self.alter_resource(TOPIC, topic, configs).await
+    }
+
+    /// Deletes the configs that were set while the brokers run. `broker` is the id of this broker, or empty for the
+    /// defaults of all. Fails if no valid response arrives or the broker returns an error code.
+    pub async fn delete_dynamic_configs(&self, broker: &str) -> Result<(), CallError> {
+        let mut configs = self.configs(BROKER, broker).await?;
+        configs.retain(|config| config.source == ConfigSource::DynamicBroker);
+        for config in configs {
+            match self
+                .alter_resource(BROKER, broker, [(config.name, None)])
+                .await
+            {
+                // Apache Kafka sets `min.insync.replicas` itself, and refuses to delete it (KIP-966).
+                Err(error) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {}
+                result => result?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn alter_resource(
+        &self,
+        resource_type: i8,
+        name: &str,
+        configs: impl IntoIterator<Item = (String, Option<String>)>,
+    ) -> Result<(), CallError> {
         let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(StrBytes::from_string(topic.to_owned()))
+            .with_resource_type(resource_type)
+            .with_resource_name(StrBytes::from_string(name.to_owned()))
             .with_configs(configs.into_iter().map(change).collect());
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         let altered = self.only(self.call(request).await?.responses)?;

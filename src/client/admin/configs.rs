@@ -9,12 +9,15 @@ use super::Admin;
 use crate::client::error::CallError;
 
 pub const TOPIC: i8 = 2;
+pub const BROKER: i8 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigSource {
     /// Set on the topic.
     Topic,
-    /// Set on the broker or for all brokers.
+    /// Set for the broker, or for all brokers, while they run.
+    DynamicBroker,
+    /// Set before the broker started.
     Broker,
     Default,
     /// A source that this client does not know.
@@ -33,9 +36,17 @@ impl Admin {
     /// All config values of a topic, sorted by name. Fails if no valid response arrives or the broker returns
     /// an error code.
     pub async fn topic_configs(&self, topic: &str) -> Result<Vec<ConfigEntry>, CallError> {
+        self.configs(TOPIC, topic).await
+    }
+
+    pub(super) async fn configs(
+        &self,
+        resource_type: i8,
+        name: &str,
+    ) -> Result<Vec<ConfigEntry>, CallError> {
         let resource = DescribeConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(StrBytes::from_string(topic.to_owned()))
+            .with_resource_type(resource_type)
+            .with_resource_name(StrBytes::from_string(name.to_owned()))
             .with_configuration_keys(None);
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         let described = self.only(self.call(request).await?.results)?;
@@ -52,7 +63,8 @@ fn entry(config: DescribeConfigsResourceResult) -> ConfigEntry {
         value: config.value.map(|value| value.to_string()),
         source: match config.config_source {
             1 => ConfigSource::Topic,
-            2..=4 => ConfigSource::Broker,
+            2 | 3 => ConfigSource::DynamicBroker,
+            4 => ConfigSource::Broker,
             5 => ConfigSource::Default,
             other => ConfigSource::Other(other),
         },

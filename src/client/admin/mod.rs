@@ -2,9 +2,10 @@
 //!
 //! Each call sends one request to the connected broker and returns that broker's response. The
 //! caller chooses the broker: these calls do not look for a partition's leader or a group's
-//! coordinator.
+//! coordinator. [`ClusterAdmin`] does.
 
 mod alter;
+mod cluster;
 mod configs;
 mod groups;
 mod offsets;
@@ -27,6 +28,7 @@ use super::connection::{Connection, within};
 use super::error::{CallError, ClientError, ErrorCode};
 use crate::model::{NodeId, TopicId};
 
+pub use cluster::{BrokerAddresses, ClusterAdmin, GroupDescription, OffsetRanges};
 pub use configs::{ConfigEntry, ConfigSource};
 pub use offsets::group_id;
 pub use offsets::{Coordinator, CoordinatorOf, OffsetSpec};

@@ -17,6 +17,8 @@ pub enum OffsetSpec {
     Earliest,
     /// The high watermark: the offset after the last committed record.
     Latest,
+    /// The first record at or after this Unix time in ms; -1 if there is none.
+    Time(i64),
 }
 
 impl OffsetSpec {
@@ -24,6 +26,7 @@ impl OffsetSpec {
         match self {
             Self::Earliest => -2,
             Self::Latest => -1,
+            Self::Time(ms) => ms,
         }
     }
 }

@@ -11,7 +11,7 @@ use super::TIMEOUT;
 use crate::client::admin::topic_name;
 use crate::client::connection::Connection;
 use crate::client::error::{CallError, ClientError, ErrorCode};
-use crate::protocol::records::{Record, records, split, verify};
+use crate::protocol::records::{BatchHeader, Record, records, split, verify};
 
 /// Maximum bytes of one partition in a fetch response.
 pub const FETCH_BYTES: i32 = 4 << 20;
@@ -42,6 +42,8 @@ pub struct FetchedPartition {
     /// The records from the requested offset on, without control records.
     pub records: Vec<Record>,
     pub next: i64,
+    /// The headers of all batches in the response.
+    pub batches: Vec<BatchHeader>,
 }
 
 /// How long a fetch waits and how much it returns.
@@ -121,12 +123,14 @@ fn read(
         log_start: data.log_start_offset,
         records: Vec::new(),
         next: at.offset,
+        batches: Vec::new(),
     };
     for batch in split(data.records.unwrap_or_default()).map_err(malformed)? {
         let header = verify(&batch).map_err(malformed)?;
         // The last offset comes from the header, because compaction may have removed the last
         // records.
         fetched.next = fetched.next.max(header.last_offset().saturating_add(1));
+        fetched.batches.push(header);
         if !header.is_control() {
             let wanted = records(&batch).map_err(malformed)?.into_iter();
             fetched

@@ -14,6 +14,7 @@ async fn write(cluster: &FakeCluster, partition: u32, count: usize) {
         let record = NewRecord {
             key: None,
             value: Some(value.as_bytes()),
+            ..NewRecord::default()
         };
         producer.push(partition, record, Instant::now()).unwrap();
     }

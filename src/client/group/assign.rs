@@ -51,7 +51,11 @@ pub fn subscription_with(topic: &str, owned: &[u32]) -> Bytes {
 /// length.
 pub fn owned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
     take_topics(&mut bytes)?;
-    take_partitions(&mut bytes, topic, MalformedMessage("a subscription"))
+    Ok(
+        take_partitions(&mut bytes, MalformedMessage("a subscription"))?
+            .remove(topic)
+            .unwrap_or_default(),
+    )
 }
 
 /// Returns the topics that a consumer group member subscribes to. `bytes` is an encoded ConsumerProtocolSubscription of
@@ -91,33 +95,33 @@ fn put_partitions(bytes: &mut BytesMut, share: &MemberAssignment) {
 
 /// Decodes a SyncGroup assignment and returns its partitions of `topic`, possibly none. Fails if the message is
 /// truncated or has an invalid length.
-pub fn assigned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
+pub fn assigned(bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
+    Ok(decode_assignment(bytes)?.remove(topic).unwrap_or_default())
+}
+
+/// Decodes a SyncGroup assignment. Fails if the message is truncated or has an invalid length.
+pub fn decode_assignment(mut bytes: Bytes) -> Result<MemberAssignment, MalformedMessage> {
     let torn = MalformedMessage("an assignment");
     if bytes.is_empty() {
-        return Ok(Vec::new());
+        return Ok(MemberAssignment::new());
     }
     bytes.try_get_i16().map_err(|_| torn)?;
-    let partitions = take_partitions(&mut bytes, topic, torn)?;
+    let partitions = take_partitions(&mut bytes, torn)?;
     skip_user_data(&mut bytes, torn).map(|()| partitions)
 }
 
 fn take_partitions(
     bytes: &mut Bytes,
-    topic: &str,
     torn: MalformedMessage,
-) -> Result<Vec<u32>, MalformedMessage> {
-    let topics = bytes.try_get_i32().map_err(|_| torn)?;
-    let mut ours = Vec::new();
-    for _ in 0..topics {
-        let named = text(bytes, torn)?;
+) -> Result<MemberAssignment, MalformedMessage> {
+    let mut topics = MemberAssignment::new();
+    for _ in 0..bytes.try_get_i32().map_err(|_| torn)? {
+        let partitions = topics.entry(text(bytes, torn)?).or_default();
         for _ in 0..bytes.try_get_i32().map_err(|_| torn)? {
-            let partition = bytes.try_get_u32().map_err(|_| torn)?;
-            if named == topic {
-                ours.push(partition);
-            }
+            partitions.push(bytes.try_get_u32().map_err(|_| torn)?);
         }
     }
-    Ok(ours)
+    Ok(topics)
 }
 
 /// This client does not use the field, but Java and librdkafka reject a message without it.

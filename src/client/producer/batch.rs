@@ -7,10 +7,12 @@ use bytes::Bytes;
 
 use super::event::ScheduledRecords;
 use crate::client::admin::ProducerIdentity;
-use crate::protocol::records::{BatchBuilder, BatchHeader, Record, records};
+use crate::protocol::records::{BatchBuilder, BatchHeader, Header, Record, records};
 
 /// Maximum bytes that a record needs besides its key and value: for lengths, deltas and counts.
 const RECORD_OVERHEAD: usize = 32;
+/// Maximum bytes of the two lengths of a header.
+const HEADER_OVERHEAD: usize = 10;
 
 /// A record to send. Key and value are borrowed, because they are copied into the batch at once.
 #[derive(Debug, Clone, Copy, Default)]
@@ -18,12 +20,22 @@ pub struct NewRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// `None` is a tombstone.
     pub value: Option<&'a [u8]>,
+    pub headers: &'a [Header],
+    /// Unix time in ms; `None` for the current time.
+    pub timestamp: Option<i64>,
 }
 
 impl NewRecord<'_> {
     /// Maximum number of bytes that the record takes in a batch.
     pub fn size(&self) -> usize {
-        RECORD_OVERHEAD + self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len)
+        let headers = self
+            .headers
+            .iter()
+            .map(|(key, value)| HEADER_OVERHEAD + key.len() + value.as_ref().map_or(0, Bytes::len));
+        RECORD_OVERHEAD
+            + headers.sum::<usize>()
+            + self.key.map_or(0, <[u8]>::len)
+            + self.value.map_or(0, <[u8]>::len)
     }
 }
 
@@ -36,9 +48,14 @@ pub struct OpenBatch {
 }
 
 impl OpenBatch {
-    /// Adds a record with the current timestamp. `at` is when it was due to be sent.
+    /// Adds a record . `at` is when it was due to be sent.
     pub fn push(&mut self, record: NewRecord<'_>, at: Instant) {
-        self.builder.push(now_ms(), record.key, record.value, &[]);
+        self.builder.push(
+            record.timestamp.unwrap_or_else(now_ms),
+            record.key,
+            record.value,
+            record.headers,
+        );
         self.weight += record.size();
         match self.due.last_mut() {
             Some(one) if one.at == at => one.records += 1,
@@ -131,7 +148,13 @@ impl SealedBatch {
         for record in records {
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
             builder.push(record.timestamp, key, value, &record.headers);
-            weight += NewRecord { key, value }.size();
+            weight += NewRecord {
+                key,
+                value,
+                headers: &record.headers,
+                timestamp: None,
+            }
+            .size();
         }
         let count = records.len() as u32;
         Self {

@@ -17,6 +17,7 @@ fn push(producer: &mut Producer, partition: u32, count: usize) {
         let record = NewRecord {
             key: None,
             value: Some(b"value"),
+            ..NewRecord::default()
         };
         producer.push(partition, record, Instant::now()).unwrap();
     }
@@ -131,6 +132,7 @@ async fn the_producer_delivers_a_100_kb_record() {
     let record = NewRecord {
         key: None,
         value: Some(&value),
+        ..NewRecord::default()
     };
     producer.push(0, record, Instant::now()).unwrap();
     let outcome = drain(&mut producer).await;
@@ -325,6 +327,7 @@ async fn the_producer_rejects_a_record_that_would_exceed_its_limit_on_unacked_by
     let record = NewRecord {
         key: None,
         value: Some(&[0; 64]),
+        ..NewRecord::default()
     };
     let refused = producer.push(0, record, Instant::now());
     assert_eq!(refused, Err(PushError::Full));
@@ -392,6 +395,7 @@ async fn an_oversized_record_fails_without_failing_earlier_records() {
     let record = NewRecord {
         key: None,
         value: Some(&[b'x'; 300]),
+        ..NewRecord::default()
     };
     producer.push(0, record, Instant::now()).unwrap();
     let outcome = drain(&mut producer).await;

@@ -5,6 +5,8 @@ use super::DefaultValue::{Computed, Text};
 use super::{AllowedValues, ConfigKey, FETCH_MAX_BYTES};
 use crate::model::{SyncMode, defaults};
 
+const INT_MAX: i64 = i32::MAX as i64;
+
 /// Those that are the same on all nodes.
 ///
 /// `DescribeConfigs` adds those that differ between nodes (`broker.id`, `listeners`, ...).
@@ -19,52 +21,98 @@ pub const BROKER: &[ConfigKey] = &[
         Computed(|scope| scope.settings.auto_leader_rebalance().to_string()),
         "Whether partitions return to their preferred leaders after a failure.",
     ),
+    #[cfg(feature = "planted-bugs")]
+    ConfigKey::new(
+        "bug",
+        (String, AllowedValues::PlantedBug),
+        Text(""),
+        "The planted bug.",
+    ),
     long(
         "connections.max.idle.ms",
-        Computed(|_| defaults::CONNECTION_IDLE.as_millis().to_string()),
+        Computed(|scope| scope.settings.connection_idle().as_millis().to_string()),
         "An idle connection is closed after this time.",
     ),
     int(
         "default.replication.factor",
         Computed(|scope| scope.settings.replication_factor(scope.nodes).to_string()),
         "Replication factor of a new topic, unless the request sets one.",
-    ),
+    )
+    .between(1, 100),
     boolean(
         "delete.topic.enable",
         Text("true"),
         "Whether topics can be deleted.",
     ),
     int(
+        "election.delay.ms",
+        Text("0"),
+        "How long replicas wait before they replace a leader that has failed.",
+    )
+    .between(0, 30_000),
+    int(
         "fetch.max.bytes",
-        Computed(|_| FETCH_MAX_BYTES.to_string()),
+        Computed(|scope| scope.settings.fetch_max_bytes().to_string()),
         "Maximum bytes of records in a Fetch response, not counting its first batch.",
-    ),
+    )
+    .between(1024, INT_MAX)
+    .capped_at(FETCH_MAX_BYTES),
     int(
         "group.initial.rebalance.delay.ms",
         Computed(|scope| scope.settings.initial_rebalance_delay_ms().to_string()),
         "How long an empty group waits for more members before its first rebalance.",
-    ),
+    )
+    .between(0, INT_MAX),
     int(
         "group.max.session.timeout.ms",
-        Text("1800000"),
+        Computed(|scope| {
+            scope
+                .settings
+                .session_timeouts()
+                .end()
+                .as_millis()
+                .to_string()
+        }),
         "The longest session timeout that a group member can request.",
-    ),
+    )
+    .between(1, INT_MAX),
+    int(
+        "group.max.size",
+        Computed(|scope| scope.settings.group_max_size().to_string()),
+        "Maximum number of members of a consumer group; never more than 1000.",
+    )
+    .between(1, INT_MAX),
     int(
         "group.min.session.timeout.ms",
-        Text("6000"),
+        Computed(|scope| {
+            scope
+                .settings
+                .session_timeouts()
+                .start()
+                .as_millis()
+                .to_string()
+        }),
         "The shortest session timeout that a group member can request.",
-    ),
+    )
+    .between(0, INT_MAX),
     long(
         "log.cleaner.backoff.ms",
         Text("15000"),
-        "Accepted but ignored: each log is checked once a second.",
+        "each log is checked once a second",
     )
+    .ignored()
     .dynamic(),
+    boolean(
+        "log.cleaner.enable",
+        Text("true"),
+        "Whether topics are compacted.",
+    ),
     int(
         "log.cleaner.threads",
         Text("1"),
-        "Accepted but ignored: one thread of each node compacts its logs.",
+        "one thread of each node compacts its logs",
     )
+    .ignored()
     .dynamic(),
     int(
         "log.retention.hours",
@@ -81,32 +129,49 @@ pub const BROKER: &[ConfigKey] = &[
         "log.retention.check.interval.ms",
         Computed(|scope| scope.settings.retention_check_ms().to_string()),
         "How often retention removes old records, rounded up to whole seconds.",
+    )
+    .between(1, i64::MAX),
+    int(
+        "log.retention.minutes",
+        Computed(|scope| scope.settings.retention_ms().div_euclid(60_000).to_string()),
+        "Like log.retention.hours, which it overrides. log.retention.ms overrides both.",
     ),
+    int(
+        "log.roll.hours",
+        Text("168"),
+        "Age at which a segment is sealed, unless log.roll.ms is set.",
+    )
+    .between(1, INT_MAX),
     int(
         "max.connections",
         Computed(|scope| scope.settings.max_connections().to_string()),
         "Maximum number of Kafka connections per node.",
-    ),
+    )
+    .between(1, 100_000),
     int(
         "max.partitions",
         Computed(|scope| scope.settings.max_partitions().to_string()),
         "Maximum number of partitions in the cluster.",
-    ),
+    )
+    .between(1, 100_000),
     int(
         "num.partitions",
         Computed(|scope| scope.settings.num_partitions().to_string()),
         "Number of partitions of a new topic, unless the request sets one.",
-    ),
+    )
+    .between(1, 1000),
     long(
         "offsets.retention.check.interval.ms",
         Computed(|scope| scope.settings.offsets_check_ms().to_string()),
         "Time between two checks for expired offsets.",
-    ),
+    )
+    .between(1, i64::MAX),
     int(
         "offsets.retention.minutes",
         Computed(|scope| (scope.settings.offsets_retention().as_secs() / 60).to_string()),
         "How long the offsets of a group without members are kept.",
-    ),
+    )
+    .between(1, INT_MAX),
     int(
         "offsets.topic.num.partitions",
         Computed(|scope| {
@@ -117,7 +182,8 @@ pub const BROKER: &[ConfigKey] = &[
                 .to_string()
         }),
         "Partitions of __consumer_offsets.",
-    ),
+    )
+    .between(1, 50),
     int(
         "offsets.topic.replication.factor",
         Computed(|scope| {
@@ -128,19 +194,25 @@ pub const BROKER: &[ConfigKey] = &[
                 .to_string()
         }),
         "Replicas of __consumer_offsets.",
-    ),
+    )
+    .between(1, 100),
     int(
         "producer.id.expiration.ms",
         Computed(|_| defaults::PRODUCER_ID_EXPIRATION.as_millis().to_string()),
-        "How long an idempotent producer's state is kept after its last batch.",
-    ),
+        "the state of an idempotent producer is kept for a day after its last batch",
+    )
+    .between(3_600_000, INT_MAX)
+    .ignored(),
     int(
         "socket.request.max.bytes",
-        Computed(|_| defaults::MAX_FRAME_BYTES.to_string()),
+        Computed(|scope| scope.settings.request_max_bytes().to_string()),
         "Maximum size of a request in bytes.",
-    ),
-    string(
+    )
+    .between(1024, INT_MAX)
+    .capped_at(defaults::MAX_FRAME_BYTES),
+    ConfigKey::new(
         "storage.sync",
+        (String, AllowedValues::OneOf(&["always", "os"])),
         Computed(|scope| match scope.settings.sync() {
             SyncMode::Always => "always".to_owned(),
             SyncMode::Os => "os".to_owned(),
@@ -151,12 +223,20 @@ pub const BROKER: &[ConfigKey] = &[
         "storage.wal.bytes",
         Computed(|scope| scope.settings.wal_bytes().to_string()),
         "Size of a write-ahead log file in bytes.",
-    ),
+    )
+    .between(4 << 20, 1 << 40),
     int(
         "transaction.max.timeout.ms",
-        Text("900000"),
+        Computed(|scope| {
+            scope
+                .settings
+                .max_transaction_timeout()
+                .as_millis()
+                .to_string()
+        }),
         "The longest transaction timeout that a producer may ask for.",
-    ),
+    )
+    .between(1, INT_MAX),
     int(
         "transaction.state.log.min.isr",
         Computed(|scope| {
@@ -165,7 +245,8 @@ pub const BROKER: &[ConfigKey] = &[
             topic.min_insync_replicas.unwrap_or(default).to_string()
         }),
         "The min.insync.replicas of __transaction_state.",
-    ),
+    )
+    .between(1, 100),
     int(
         "transaction.state.log.num.partitions",
         Computed(|scope| {
@@ -176,7 +257,8 @@ pub const BROKER: &[ConfigKey] = &[
                 .to_string()
         }),
         "Partitions of __transaction_state.",
-    ),
+    )
+    .between(1, 50),
     int(
         "transaction.state.log.replication.factor",
         Computed(|scope| {
@@ -187,15 +269,12 @@ pub const BROKER: &[ConfigKey] = &[
                 .to_string()
         }),
         "Replicas of __transaction_state.",
-    ),
+    )
+    .between(1, 100),
 ];
 
 const fn boolean(name: &'static str, default: super::DefaultValue, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, (Boolean, AllowedValues::Boolean), default, doc)
-}
-
-const fn string(name: &'static str, default: super::DefaultValue, doc: &'static str) -> ConfigKey {
-    ConfigKey::new(name, (String, AllowedValues::Anything), default, doc)
 }
 
 const fn int(name: &'static str, default: super::DefaultValue, doc: &'static str) -> ConfigKey {

@@ -2,17 +2,23 @@
 //!
 //! This module describes configs and finds the value that applies and its source. It does not store
 //! the values: topic configs and the dynamic configs of brokers are in the metadata group, settings
-//! in the cluster's spec. A config that is accepted only for compatibility says so in its
-//! documentation.
+//! in the cluster's spec. docs/settings.md is generated from its tables.
 
 mod broker_table;
+mod check;
+mod topic_configs;
 mod topic_table;
+mod unapplied_table;
 
 use std::collections::BTreeMap;
 
-use super::{SettingError, Settings};
+use super::Settings;
 
 pub use broker_table::BROKER;
+pub use check::{
+    ConfigEffect, ConfigError, check_broker_config, check_setting, check_topic_config,
+};
+pub use topic_configs::TopicConfigs;
 pub use topic_table::TOPIC;
 
 /// Maximum bytes of records in a Fetch response; only its first batch may exceed this. Smaller than
@@ -75,7 +81,10 @@ pub enum AllowedValues {
 impl AllowedValues {
     pub fn accepts(self, value: &str) -> bool {
         match self {
-            Self::Boolean => matches!(value, "true" | "false"),
+            Self::Boolean => ["true", "false"]
+                .iter()
+                .any(|word| value.eq_ignore_ascii_case(word)),
+            Self::OneOf([flag @ ("true" | "false")]) => value.eq_ignore_ascii_case(flag),
             Self::OneOf(words) => words.contains(&value),
             Self::ListOf(words) => {
                 value.is_empty() || value.split(',').all(|word| words.contains(&word.trim()))
@@ -130,7 +139,7 @@ pub struct ConfigKey {
     /// Kafka's name, or our own name for a config that Kafka does not have.
     pub name: &'static str,
     pub kind: ConfigType,
-    pub documentation: &'static str,
+    documentation: &'static str,
     /// The broker config that sets the default of this topic config; `None` if there is none.
     pub broker_name: Option<&'static str>,
     /// Whether the broker config has a default itself.
@@ -138,6 +147,9 @@ pub struct ConfigKey {
     /// Whether the config of a broker can be changed while it runs.
     pub is_dynamic: bool,
     takes: AllowedValues,
+    /// The values of the broker config that sets the default of this topic config.
+    broker_takes: AllowedValues,
+    effect: ConfigEffect,
     default: DefaultValue,
 }
 
@@ -156,6 +168,8 @@ impl ConfigKey {
             has_broker_default: false,
             is_dynamic: false,
             takes,
+            broker_takes: takes,
+            effect: ConfigEffect::Applied,
             default,
         }
     }
@@ -170,6 +184,38 @@ impl ConfigKey {
         self
     }
 
+    const fn between(mut self, low: i64, high: i64) -> Self {
+        self.takes = AllowedValues::Between(low, high);
+        self
+    }
+
+    const fn on_brokers_between(mut self, low: i64, high: i64) -> Self {
+        self.broker_takes = AllowedValues::Between(low, high);
+        self
+    }
+
+    const fn capped_at(mut self, bytes: usize) -> Self {
+        self.effect = ConfigEffect::Capped(bytes);
+        self
+    }
+
+    /// The documentation must be the reason.
+    const fn ignored(mut self) -> Self {
+        self.effect = ConfigEffect::Ignored(self.documentation);
+        self
+    }
+
+    /// The documentation, which says so if the config has no effect or is capped.
+    pub fn description(&self) -> String {
+        match self.effect {
+            ConfigEffect::Applied => self.documentation.to_owned(),
+            ConfigEffect::Capped(bytes) => {
+                format!("{} Applied up to {} MiB.", self.documentation, bytes >> 20)
+            }
+            ConfigEffect::Ignored(reason) => format!("Accepted but ignored: {reason}."),
+        }
+    }
+
     const fn dynamic(mut self) -> Self {
         self.is_dynamic = true;
         self
@@ -178,7 +224,11 @@ impl ConfigKey {
     /// The broker config that sets the default of this topic config. As in Kafka, it is dynamic.
     fn of_brokers(&self) -> Option<Self> {
         let name = self.broker_name?;
-        let own = Self { name, ..*self };
+        let own = Self {
+            name,
+            takes: self.broker_takes,
+            ..*self
+        };
         Some(own.dynamic())
     }
 
@@ -186,7 +236,10 @@ impl ConfigKey {
     /// cluster's settings, its node count and the replication factor.
     pub fn default_value(&self, scope: &DefaultValueInputs<'_>) -> String {
         match self.default {
-            DefaultValue::Text(text) => text.to_owned(),
+            DefaultValue::Text(text) => {
+                let set = scope.settings.get(self.broker_name.unwrap_or(self.name));
+                set.map_or(text, String::as_str).to_owned()
+            }
             DefaultValue::Computed(compute) => compute(scope),
         }
     }
@@ -233,47 +286,6 @@ pub fn broker_key(name: &str) -> Option<ConfigKey> {
     broker_keys().find(|key| key.name == name)
 }
 
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigError {
-    #[error("unknown topic config {name:?}; known are {known}")]
-    Unknown { name: String, known: String },
-    #[error("{0} cannot be changed while the broker runs")]
-    NotDynamic(String),
-    #[error("{name}={value}: expected {expected}")]
-    Value {
-        name: &'static str,
-        value: String,
-        expected: String,
-    },
-    #[error(transparent)]
-    Setting(#[from] SettingError),
-}
-
-/// Checks a broker config that is changed while the broker runs. Fails if the config is unknown or not
-/// dynamic, or if the value is not allowed.
-pub fn check_broker_config(name: &str, value: &str) -> Result<(), ConfigError> {
-    let key = broker_key(name).filter(|key| key.is_dynamic);
-    let key = key.ok_or_else(|| ConfigError::NotDynamic(name.to_owned()))?;
-    key.check(value)?;
-    match Settings::default().set(name, value) {
-        Err(error @ SettingError::Value { .. }) => Err(error.into()),
-        _ => Ok(()),
-    }
-}
-
-/// Fails if the topic config `name` is unknown or does not allow `value`. The error says what is allowed.
-pub fn check_topic_config(name: &str, value: &str) -> Result<(), ConfigError> {
-    let Some(key) = topic_key(name) else {
-        let known: Vec<&str> = TOPIC.iter().map(|key| key.name).collect();
-        let known = known.join(", ");
-        return Err(ConfigError::Unknown {
-            name: name.to_owned(),
-            known,
-        });
-    };
-    key.check(value)
-}
-
 /// The configs that were set for brokers while they run.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DynamicConfigs<'a> {
@@ -289,15 +301,6 @@ impl<'a> DynamicConfigs<'a> {
         let broker = value(self.broker).map(|value| (ConfigSource::DynamicBroker, value));
         let all = value(self.all).map(|value| (ConfigSource::DynamicDefault, value));
         broker.into_iter().chain(all)
-    }
-
-    /// The default of a topic config.
-    fn of_topics(self, name: &str) -> Option<&'a String> {
-        if self.broker.is_none() && self.all.is_none() {
-            return None;
-        }
-        let broker_name = topic_key(name)?.broker_name?;
-        self.values(broker_name).next().map(|(_, value)| value)
     }
 }
 
@@ -329,7 +332,11 @@ impl ConfigLayers<'_> {
         let topic = self.topic.and_then(|configs| configs.get(key.name));
         let topic = topic.map(|value| ConfigValue {
             name: key.name,
-            value: value.clone(),
+            value: if key.kind == ConfigType::Boolean {
+                value.to_lowercase()
+            } else {
+                value.clone()
+            },
             source: ConfigSource::Topic,
         });
         let dynamic = broker_name.into_iter().flat_map(|name| {
@@ -365,134 +372,6 @@ impl ConfigLayers<'_> {
                 ConfigSource::Default
             },
         }
-    }
-}
-
-/// Reads a topic's configs as typed values.
-#[derive(Debug, Clone, Copy)]
-pub struct TopicConfigs<'a> {
-    configs: &'a BTreeMap<String, String>,
-    dynamic: DynamicConfigs<'a>,
-    settings: &'a Settings,
-}
-
-impl<'a> TopicConfigs<'a> {
-    /// The effective configs of a topic: its own `configs` first, then the `dynamic` broker configs, then the
-    /// cluster's `settings`.
-    pub fn new(
-        configs: &'a BTreeMap<String, String>,
-        dynamic: DynamicConfigs<'a>,
-        settings: &'a Settings,
-    ) -> Self {
-        Self {
-            configs,
-            dynamic,
-            settings,
-        }
-    }
-
-    fn value(&self, name: &str) -> Option<&'a String> {
-        let own = self.configs.get(name);
-        own.or_else(|| self.dynamic.of_topics(name))
-    }
-
-    fn number<T: std::str::FromStr>(&self, name: &str, default: T) -> T {
-        self.value(name)
-            .and_then(|value| value.parse().ok())
-            .unwrap_or(default)
-    }
-
-    /// Maximum size of a record batch in bytes.
-    pub fn max_message_bytes(&self) -> usize {
-        self.number("max.message.bytes", self.settings.message_max_bytes())
-    }
-
-    /// Whether the cleanup policy includes `compact`. The broker then rejects records without a
-    /// key, as Kafka does.
-    pub fn is_compacted(&self) -> bool {
-        self.value("cleanup.policy")
-            .is_some_and(|policy| policy.split(',').any(|word| word.trim() == "compact"))
-    }
-
-    /// Whether the cleanup policy includes `delete`, so that old records are deleted by time and size.
-    pub fn is_deleted(&self) -> bool {
-        self.value("cleanup.policy")
-            .is_none_or(|policy| policy.split(',').any(|word| word.trim() == "delete"))
-    }
-
-    /// The shortest time before a record is compacted, in ms.
-    pub fn min_compaction_lag_ms(&self) -> i64 {
-        self.number("min.compaction.lag.ms", 0)
-    }
-
-    /// The longest time before a record is compacted, in ms.
-    pub fn max_compaction_lag_ms(&self) -> i64 {
-        self.number("max.compaction.lag.ms", i64::MAX)
-    }
-
-    /// The fraction of the log, from 0 to 1, that must be uncompacted before compaction runs.
-    pub fn min_cleanable_dirty_ratio(&self) -> f64 {
-        self.number("min.cleanable.dirty.ratio", 0.5)
-    }
-
-    /// How long compaction keeps tombstones, in ms.
-    pub fn delete_retention_ms(&self) -> i64 {
-        self.number("delete.retention.ms", 86_400_000)
-    }
-
-    /// The age at which a segment is sealed, in ms.
-    pub fn segment_ms(&self) -> i64 {
-        self.number("segment.ms", 604_800_000)
-    }
-
-    /// The size at which a segment is sealed, in bytes.
-    pub fn segment_bytes(&self) -> u64 {
-        self.number("segment.bytes", self.settings.segment_bytes())
-    }
-
-    /// Whether the broker's timestamp replaces the producer's.
-    pub fn is_log_append_time(&self) -> bool {
-        self.value("message.timestamp.type")
-            .is_some_and(|value| value == "LogAppendTime")
-    }
-
-    /// How far in the past a record's timestamp may be, in ms.
-    pub fn timestamp_before_max_ms(&self) -> i64 {
-        self.number("message.timestamp.before.max.ms", i64::MAX)
-    }
-
-    /// How far in the future a record's timestamp may be, in ms.
-    pub fn timestamp_after_max_ms(&self) -> i64 {
-        self.number("message.timestamp.after.max.ms", 3_600_000)
-    }
-
-    /// How long records are kept, in ms; -1 for no limit.
-    pub fn retention_ms(&self) -> i64 {
-        self.number("retention.ms", self.settings.retention_ms())
-    }
-
-    /// Bytes kept per partition; -1 for no limit.
-    pub fn retention_bytes(&self) -> i64 {
-        self.number("retention.bytes", self.settings.retention_bytes())
-    }
-
-    /// The topic's `min.insync.replicas`, capped at `replicas`. Defaults to the cluster's setting.
-    pub fn min_insync_replicas(&self, replicas: usize) -> usize {
-        let default = self.settings.min_insync_replicas(replicas);
-        self.number("min.insync.replicas", default).min(replicas)
-    }
-
-    /// Returns the topic's `compression.type`. The value "producer" means that batches keep the codec that the producer
-    /// used.
-    pub fn compression_type(&self) -> &str {
-        let value = self.value("compression.type");
-        value.map_or("producer", String::as_str)
-    }
-
-    /// Whether the topic is indexed for search: `searchable.enabled`, or else the cluster's default.
-    pub fn is_searchable(&self) -> bool {
-        self.value("searchable.enabled")
-            .map_or(self.settings.search_default(), |value| value == "true")
     }
 }
 

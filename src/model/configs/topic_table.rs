@@ -22,15 +22,17 @@ pub const TOPIC: &[ConfigKey] = &[
         "compression.gzip.level",
         (Int, AllowedValues::Between(-1, 9)),
         Text("-1"),
-        "Accepted but ignored: the level of the compression cannot be changed.",
+        "the level of the compression cannot be changed",
     )
+    .ignored()
     .defaulting_to("compression.gzip.level"),
     ConfigKey::new(
         "compression.lz4.level",
         (Int, AllowedValues::Between(1, 17)),
         Text("9"),
-        "Accepted but ignored: the level of the compression cannot be changed.",
+        "the level of the compression cannot be changed",
     )
+    .ignored()
     .defaulting_to("compression.lz4.level"),
     ConfigKey::new(
         "compression.type",
@@ -43,8 +45,9 @@ pub const TOPIC: &[ConfigKey] = &[
         "compression.zstd.level",
         (Int, AllowedValues::Between(-131_072, 22)),
         Text("3"),
-        "Accepted but ignored: the level of the compression cannot be changed.",
+        "the level of the compression cannot be changed",
     )
+    .ignored()
     .defaulting_to("compression.zstd.level"),
     ConfigKey::new(
         "delete.retention.ms",
@@ -57,55 +60,63 @@ pub const TOPIC: &[ConfigKey] = &[
         "file.delete.delay.ms",
         (Long, ANY_LONG),
         Text("60000"),
-        "Accepted but ignored: files are deleted as soon as no reader uses them.",
+        "files are deleted as soon as no reader uses them",
     )
+    .ignored()
     .defaulting_to("log.segment.delete.delay.ms"),
     ConfigKey::new(
         "flush.messages",
         (Long, AllowedValues::Between(1, i64::MAX)),
         Text(FOREVER),
-        "Accepted but ignored: storage.sync controls when records are synced.",
+        "storage.sync controls when records are synced",
     )
+    .ignored()
     .defaulting_to("log.flush.interval.messages"),
     ConfigKey::new(
         "flush.ms",
         (Long, ANY_LONG),
         Text(FOREVER),
-        "Accepted but ignored: storage.sync controls when records are synced.",
+        "storage.sync controls when records are synced",
     )
+    .ignored()
     .defaulting_if_set("log.flush.interval.ms"),
     ConfigKey::new(
         "follower.replication.throttled.replicas",
         (List, AllowedValues::Anything),
         Text(""),
-        "Accepted but ignored: replication is not throttled.",
-    ),
+        "replication is not throttled",
+    )
+    .ignored(),
     ConfigKey::new(
         "index.interval.bytes",
         (Int, AllowedValues::Between(0, INT_MAX)),
         Text("4096"),
-        "Accepted but ignored: the spacing of the index cannot be changed.",
+        "the spacing of the index cannot be changed",
     )
+    .ignored()
     .defaulting_to("log.index.interval.bytes"),
     ConfigKey::new(
         "leader.replication.throttled.replicas",
         (List, AllowedValues::Anything),
         Text(""),
-        "Accepted but ignored: replication is not throttled.",
-    ),
+        "replication is not throttled",
+    )
+    .ignored(),
     ConfigKey::new(
         "local.retention.bytes",
         (Long, AllowedValues::Between(-2, i64::MAX)),
         Text("-2"),
-        "Accepted but ignored: tiered storage is not supported.",
+        "tiered storage is not supported",
     )
+    .ignored()
     .defaulting_to("log.local.retention.bytes"),
     ConfigKey::new(
         "local.retention.ms",
         (Long, AllowedValues::Between(-2, i64::MAX)),
         Text("-2"),
-        "Accepted but ignored: tiered storage is not supported.",
+        "tiered storage is not supported",
     )
+    .ignored()
     .defaulting_to("log.local.retention.ms"),
     ConfigKey::new(
         "max.compaction.lag.ms",
@@ -116,10 +127,11 @@ pub const TOPIC: &[ConfigKey] = &[
     .defaulting_to("log.cleaner.max.compaction.lag.ms"),
     ConfigKey::new(
         "max.message.bytes",
-        (Int, AllowedValues::Between(0, 33_554_432)),
+        (Int, AllowedValues::Between(0, INT_MAX)),
         Computed(|scope| scope.settings.message_max_bytes().to_string()),
         "Maximum size of a record batch in bytes.",
     )
+    .capped_at(crate::model::defaults::MAX_BATCH_BYTES)
     .defaulting_to("message.max.bytes"),
     ConfigKey::new(
         "message.timestamp.after.max.ms",
@@ -167,21 +179,24 @@ pub const TOPIC: &[ConfigKey] = &[
         "preallocate",
         (Boolean, AllowedValues::Boolean),
         Text("false"),
-        "Accepted but ignored: the write-ahead log is always preallocated.",
+        "the write-ahead log is always preallocated",
     )
+    .ignored()
     .defaulting_to("log.preallocate"),
     ConfigKey::new(
         "remote.log.copy.disable",
         (Boolean, AllowedValues::Boolean),
         Text("false"),
-        "Accepted but ignored: tiered storage is not supported.",
-    ),
+        "tiered storage is not supported",
+    )
+    .ignored(),
     ConfigKey::new(
         "remote.log.delete.on.disable",
         (Boolean, AllowedValues::Boolean),
         Text("false"),
-        "Accepted but ignored: tiered storage is not supported.",
-    ),
+        "tiered storage is not supported",
+    )
+    .ignored(),
     ConfigKey::new(
         "remote.storage.enable",
         (Boolean, AllowedValues::OneOf(&["false"])),
@@ -215,33 +230,37 @@ pub const TOPIC: &[ConfigKey] = &[
         Computed(|scope| scope.settings.segment_bytes().to_string()),
         "Size in bytes at which a segment is sealed, checked once a second. Never more than log.segment.bytes was when the cluster started.",
     )
+    .on_brokers_between(1 << 20, 1 << 40)
     .defaulting_to("log.segment.bytes"),
     ConfigKey::new(
         "segment.index.bytes",
         (Int, AllowedValues::Between(4, INT_MAX)),
         Text("10485760"),
-        "Accepted but ignored: the size of the index cannot be changed.",
+        "the size of the index cannot be changed",
     )
+    .ignored()
     .defaulting_to("log.index.size.max.bytes"),
     ConfigKey::new(
         "segment.jitter.ms",
         (Long, ANY_LONG),
         Text("0"),
-        "Accepted but ignored: segments are sealed without a random delay.",
+        "segments are sealed without a random delay",
     )
+    .ignored()
     .defaulting_if_set("log.roll.jitter.ms"),
     ConfigKey::new(
         "segment.ms",
         (Long, AllowedValues::Between(1, i64::MAX)),
-        Text("604800000"),
+        Computed(|scope| scope.settings.roll_ms().to_string()),
         "Age in milliseconds at which a segment is sealed, checked once a second.",
     )
     .defaulting_if_set("log.roll.ms"),
     ConfigKey::new(
         "unclean.leader.election.enable",
-        (Boolean, AllowedValues::OneOf(&["false"])),
+        (Boolean, AllowedValues::Boolean),
         Text("false"),
-        "Raft never elects a leader that lacks a committed record.",
+        "Raft never elects a leader that lacks a committed record",
     )
+    .ignored()
     .defaulting_to("unclean.leader.election.enable"),
 ];

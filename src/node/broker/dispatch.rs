@@ -14,9 +14,9 @@ use super::append_order::AppendOrder;
 use super::connection::{CloseReason, FrameHandler, Pipelining, Reply};
 use super::handlers::produce::{self, PendingProduce};
 use super::handlers::{
-    HandlerContext, alter_configs, alter_partition_reassignments, api_versions, create_partitions,
-    create_topics, delete_records, delete_topics, describe_client_quotas, describe_cluster,
-    describe_configs, describe_log_dirs, describe_producers, describe_quorum,
+    HandlerContext, acls, alter_configs, alter_partition_reassignments, api_versions,
+    create_partitions, create_topics, delete_records, delete_topics, describe_client_quotas,
+    describe_cluster, describe_configs, describe_log_dirs, describe_producers, describe_quorum,
     describe_topic_partitions, describe_user_scram_credentials, elect_leaders, fetch,
     find_coordinator, incremental_alter_configs, init_producer_id, list_config_resources,
     list_offsets, list_partition_reassignments, metadata, offset_for_leader_epoch, telemetry,
@@ -113,7 +113,9 @@ impl RequestTask {
         } = request;
         match body {
             RequestKind::Produce(body) => self.produce(head, client_id.as_deref(), body, order),
-            RequestKind::Fetch(body) => async move {
+            RequestKind::Fetch(mut body) => async move {
+                let limit = self.context.cluster.spec().settings.fetch_max_bytes();
+                body.max_bytes = body.max_bytes.min(limit as i32);
                 let (response, memory) = fetch::handle(&self.context, head.api_version, body).await;
                 self.respond(head, &ResponseKind::Fetch(response), memory)
             }
@@ -306,6 +308,9 @@ async fn administer(
         RequestKind::DescribeUserScramCredentials(it) => {
             describe_user_scram_credentials::handle(&it).into()
         }
+        RequestKind::DescribeAcls(_) => acls::describe().into(),
+        RequestKind::CreateAcls(request) => acls::create(&request).into(),
+        RequestKind::DeleteAcls(request) => acls::delete(&request).into(),
         RequestKind::DescribeClientQuotas(_) => describe_client_quotas::handle().into(),
         RequestKind::GetTelemetrySubscriptions(it) => telemetry::subscriptions(&it).into(),
         RequestKind::PushTelemetry(it) => telemetry::push(&it).into(),

@@ -23,7 +23,7 @@ pub struct Limits {
     pub connections: usize,
     /// Maximum frame size.
     pub frame_bytes: usize,
-    /// Maximum time from opening a connection to its first valid request.
+    /// Maximum time from the first byte of a connection to its first valid request.
     pub first_frame_deadline: Duration,
     /// Maximum time from the first byte of a frame to its last.
     pub frame_deadline: Duration,
@@ -52,7 +52,7 @@ impl Limits {
     pub fn new(settings: &Settings) -> Self {
         Self {
             connections: settings.max_connections(),
-            frame_bytes: defaults::MAX_FRAME_BYTES,
+            frame_bytes: settings.request_max_bytes(),
             first_frame_deadline: defaults::FIRST_FRAME_DEADLINE,
             // Loopback transfers the largest frame in a tenth of a second. The limit is higher for
             // clients that are paused in a debugger.
@@ -60,7 +60,7 @@ impl Limits {
             write_deadline: Duration::from_mins(1),
             // Longer than a garbage collection. A client that is disconnected repeats its request.
             stall_deadline: Duration::from_secs(2),
-            idle: defaults::CONNECTION_IDLE,
+            idle: settings.connection_idle(),
             // Half of STOP_GRACE, so that there is time left to flush and exit.
             drain: defaults::STOP_GRACE / 2,
             // Most clients have at most 5 requests in flight. librdkafka without idempotence allows

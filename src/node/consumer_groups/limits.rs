@@ -7,10 +7,6 @@ use std::time::Duration;
 
 pub use crate::node::coordinator::limits::{RECORD, RESPONSE_SLACK};
 
-/// Kafka's `group.min.session.timeout.ms`: shorter sessions expire at every pause of a client.
-pub const MIN_SESSION: Duration = Duration::from_secs(6);
-/// Kafka's `group.max.session.timeout.ms`.
-pub const MAX_SESSION: Duration = Duration::from_mins(30);
 /// A new member is removed if the response to its first JoinGroup takes longer than this, as in
 /// Kafka. The session timeout applies only after that response, when the member sends heartbeats.
 pub const NEW_MEMBER_JOIN: Duration = Duration::from_mins(5);
@@ -28,9 +24,7 @@ pub const MEMBER_ID: usize = 1024;
 pub const CLIENT_ID_IN_MEMBER: usize = 255;
 /// Maximum number of groups per partition of `__consumer_offsets`.
 pub const GROUPS: usize = 10_000;
-/// Maximum number of members per group, including those that have received an id but have not
-/// joined with it yet (KIP-394).
-pub const MEMBERS: usize = 1_000;
+
 /// Maximum number of assignment strategies per member.
 pub const PROTOCOLS: usize = 64;
 /// Maximum bytes of the members' metadata per group, over all assignment strategies.
@@ -41,6 +35,5 @@ pub const PARTITION_METADATA: usize = 64 << 20;
 /// How often to look for new partitions of `__consumer_offsets` and for deleted topics.
 pub const CLEANUP_EVERY: Duration = Duration::from_secs(1);
 
-const _: () = assert!(MIN_SESSION.as_millis() < MAX_SESSION.as_millis());
 const _: () = assert!(RECORD < GROUP_METADATA);
 const _: () = assert!(GROUP_METADATA < PARTITION_METADATA);

@@ -55,6 +55,7 @@ fn spec(directory: &Path) -> NodeSpec {
         node: ME,
         parent_pid: None,
         advertised_port: None,
+        all_ports: Vec::new(),
         ports: NodePorts {
             kafka: 0,
             raft: 0,

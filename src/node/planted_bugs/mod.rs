@@ -31,15 +31,15 @@ pub use enabled::{plant, planted};
 mod disabled {
     use super::{Bug, NodeSpec};
 
-    /// Does nothing, because this build excludes the deliberate bugs that test the scenario checker.
+    /// Does nothing, because this build excludes the planted bugs that test the scenario checker.
     pub const fn plant(_: &NodeSpec) {}
 
-    /// Always returns false, because this build excludes the deliberate bugs that test the scenario checker.
+    /// Always returns false, because this build excludes the planted bugs that test the scenario checker.
     pub const fn planted(_: Bug) -> bool {
         false
     }
 
-    /// Always false: a stub for builds without deliberate test bugs. In builds with such bugs, this function returns
+    /// Always false: a stub for builds without planted bugs. In builds with such bugs, this function returns
     /// whether the node has a disk quota.
     pub const fn has_quota() -> bool {
         false
@@ -56,7 +56,7 @@ mod enabled {
     static PLANTED: OnceLock<Bug> = OnceLock::new();
     static QUOTA: OnceLock<PathBuf> = OnceLock::new();
 
-    /// Enables the deliberate test bug that the node's settings name, if any. The bug stays enabled until the process
+    /// Enables the planted bug that the node's settings name, if any. The bug stays enabled until the process
     /// exits.
     pub fn plant(spec: &NodeSpec) {
         if let Some(bug) = spec.settings.bug() {
@@ -66,13 +66,13 @@ mod enabled {
         }
     }
 
-    /// Whether a `quota` file limits the size of this node's data directory. The deliberate bug `ack-when-full` takes
+    /// Whether a `quota` file limits the size of this node's data directory. The planted bug `ack-when-full` takes
     /// effect only on such a node.
     pub fn has_quota() -> bool {
         QUOTA.get().is_some_and(|quota| quota.exists())
     }
 
-    /// Whether the deliberate bug `bug` is enabled on this node. Such bugs test that the scenarios detect real
+    /// Whether the planted bug `bug` is enabled on this node. Such bugs test that the scenarios detect real
     /// failures.
     pub fn planted(bug: Bug) -> bool {
         PLANTED.get() == Some(&bug)
@@ -98,19 +98,19 @@ impl TriggerCounter {
     }
 }
 
-/// Whether the deliberate bug `ack-at-append` is enabled. It makes a leader ack a batch when it is proposed to Raft,
+/// Whether the planted bug `ack-at-append` is enabled. It makes a leader ack a batch when it is proposed to Raft,
 /// before it is committed.
 pub fn acks_at_append() -> bool {
     planted(Bug::AckAtAppend)
 }
 
-/// Whether the deliberate test bug `ack-as-follower` is enabled. It makes a follower ack a produced batch without
+/// Whether the planted bug `ack-as-follower` is enabled. It makes a follower ack a produced batch without
 /// storing it, when it should reject the batch.
 pub fn acks_as_follower() -> bool {
     planted(Bug::AckAsFollower)
 }
 
-/// Whether the deliberate bug `ack-before-sync` keeps this append in memory instead of writing it to disk. The node's
+/// Whether the planted bug `ack-before-sync` keeps this append in memory instead of writing it to disk. The node's
 /// next urgent write, such as a vote, flushes it. Every thousandth append is written at once to bound memory use.
 pub fn leaves_in_memory() -> bool {
     static APPENDS: TriggerCounter = TriggerCounter::new();
@@ -121,7 +121,7 @@ static LEAVING: AtomicBool = AtomicBool::new(false);
 /// Number of batches that were acked and dropped.
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-/// Delays the leadership transfers after SIGTERM if the deliberate bug `ack-while-leaving` is enabled. With that bug, a
+/// Delays the leadership transfers after SIGTERM if the planted bug `ack-while-leaving` is enabled. With that bug, a
 /// stopping node acks batches without storing them. The delay ends after 20 such batches or two seconds.
 pub async fn delay_leader_transfer() {
     const ENOUGH: u64 = 20;
@@ -149,7 +149,7 @@ pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
     drops
 }
 
-/// Whether the leader may have an unlimited number of uncommitted Raft entries. True only with the deliberate test bugs
+/// Whether the leader may have an unlimited number of uncommitted Raft entries. True only with the planted bugs
 /// `ack-at-append`, `ack-without-majority` and `index-ahead-of-log`. These bugs show only if the leader gets ahead of
 /// its followers, which a limit could prevent.
 pub fn takes_without_bound() -> bool {
@@ -178,7 +178,7 @@ pub fn is_late(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
 
-/// Whether the leader of the Raft group `group` was just elected in `term`. Deliberate bugs use this to act right after
+/// Whether the leader of the Raft group `group` was just elected in `term`. Planted bugs use this to act right after
 /// a failover. True for two seconds after the first call with these arguments, but never in the group's first term.
 pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     const LATE: Duration = Duration::from_secs(2);
@@ -197,13 +197,13 @@ pub fn waits_with_memory() -> bool {
     planted(Bug::WaitingFetchKeepsMemory) && !is_restarted() && FIRST_WAIT.elapsed() < LASTS
 }
 
-/// Whether the deliberate bug `coordinator-with-old-metadata` is enabled. With it, a group coordinator does not confirm
+/// Whether the planted bug `coordinator-with-old-metadata` is enabled. With it, a group coordinator does not confirm
 /// that its cluster metadata is current.
 pub fn trusts_old_metadata() -> bool {
     planted(Bug::CoordinatorWithOldMetadata)
 }
 
-/// Returns the result of a heartbeat unchanged, unless the deliberate bug `fenced-member-accepted` is enabled. That bug
+/// Returns the result of a heartbeat unchanged, unless the planted bug `fenced-member-accepted` is enabled. That bug
 /// turns `FencedInstanceId` into success.
 pub fn heartbeat_result(result: Result<(), ResponseError>) -> Result<(), ResponseError> {
     match result {
@@ -219,7 +219,7 @@ pub fn trusts_own_leadership() -> bool {
 }
 
 /// Returns how long replicas wait to campaign after their leader fails. This is normally `configured`, but 24 hours if
-/// the deliberate test bug `passive-followers` is enabled.
+/// the planted bug `passive-followers` is enabled.
 pub fn election_delay(configured: Duration) -> Duration {
     if planted(Bug::PassiveFollowers) {
         return Duration::from_hours(24);
@@ -236,7 +236,7 @@ pub fn withholds_producer_ids() -> bool {
 /// With the bug `unknown-id-after-restart`, leaders reject the producer ids from this one on.
 pub const FIRST_UNKNOWN_ID: i64 = 1 << 60;
 
-/// Returns the id to give to a new producer, normally `allocated`. On a restarted node, the deliberate bugs
+/// Returns the id to give to a new producer, normally `allocated`. On a restarted node, the planted bugs
 /// `id-repeats-after-restart` and `unknown-id-after-restart` return a wrong id instead.
 pub fn producer_id(allocated: i64) -> i64 {
     if planted(Bug::IdRepeatsAfterRestart) && is_restarted() {
@@ -249,7 +249,7 @@ pub fn producer_id(allocated: i64) -> i64 {
 }
 
 /// Returns the offset that OffsetFetch reports for a partition without a committed offset, normally -1. With the
-/// deliberate bug `new-group-has-offsets`, a restarted node returns 0.
+/// planted bug `new-group-has-offsets`, a restarted node returns 0.
 pub fn no_offset() -> i64 {
     if planted(Bug::NewGroupHasOffsets) && is_restarted() {
         return 0;
@@ -258,7 +258,7 @@ pub fn no_offset() -> i64 {
 }
 
 /// Returns the leader epoch that OffsetFetch reports with a committed offset. This is normally `epoch`. It is 1000 if
-/// the deliberate bug `offset-has-future-epoch` is enabled.
+/// the planted bug `offset-has-future-epoch` is enabled.
 pub fn committed_epoch(epoch: i32) -> i32 {
     if planted(Bug::OffsetHasFutureEpoch) {
         1000
@@ -273,13 +273,13 @@ pub fn is_group_full(members: usize) -> bool {
     planted(Bug::GroupTakesNoNewMember) && members >= 2
 }
 
-/// Whether Heartbeat responses should hide an ongoing rebalance. True only if the deliberate bug
+/// Whether Heartbeat responses should hide an ongoing rebalance. True only if the planted bug
 /// `heartbeat-hides-rebalance` is enabled and the group has at least 3 members.
 pub fn hides_rebalance(members: usize) -> bool {
     planted(Bug::HeartbeatHidesRebalance) && members >= 3
 }
 
-/// Whether the deliberate bug `rebalance-never-ends` makes a stable consumer group of this size falsely report a
+/// Whether the planted bug `rebalance-never-ends` makes a stable consumer group of this size falsely report a
 /// rebalance.
 pub fn invents_rebalance(members: usize) -> bool {
     planted(Bug::RebalanceNeverEnds) && members >= 3
@@ -306,7 +306,7 @@ pub fn is_coordinator_dead() -> bool {
     planted(Bug::CoordinatorStaysDead) && is_restarted()
 }
 
-/// Sleeps for 100 ms if the deliberate bug `dedupe-lost-on-failover` is enabled. A leader calls this before it applies
+/// Sleeps for 100 ms if the planted bug `dedupe-lost-on-failover` is enabled. A leader calls this before it applies
 /// committed entries that it proposed. If it is killed during the sleep, producers get no ack and resend their batches,
 /// which exposes the bug.
 ///
@@ -318,7 +318,7 @@ pub async fn before_own_apply() {
     }
 }
 
-/// Returns the retention size in bytes to enforce: normally `limit`, but 0 if the deliberate bug `retention-too-early`
+/// Returns the retention size in bytes to enforce: normally `limit`, but 0 if the planted bug `retention-too-early`
 /// is enabled.
 pub fn kept_bytes(limit: i64) -> i64 {
     if planted(Bug::RetentionTooEarly) {
@@ -338,7 +338,7 @@ pub fn readable(high_watermark: i64, log_end: i64) -> i64 {
     }
 }
 
-/// Returns the offset up to which records are indexed for search, normally `last_stable`. The deliberate bug
+/// Returns the offset up to which records are indexed for search, normally `last_stable`. The planted bug
 /// `index-ahead-of-log` raises it to `log_end`, and `index-behind` lowers it by 10.
 pub fn searchable(last_stable: i64, log_end: i64) -> i64 {
     const MISSING: i64 = 10;
@@ -382,19 +382,19 @@ pub fn loaded_offset(offset: i64) -> i64 {
     offset
 }
 
-/// Returns `first_offset`, or `None` if the deliberate bug `open-transaction-forgotten` is enabled. `first_offset` is
+/// Returns `first_offset`, or `None` if the planted bug `open-transaction-forgotten` is enabled. `first_offset` is
 /// where an open transaction begins. The caller stores the result with a log segment.
 pub fn stored_transaction(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::OpenTransactionForgotten))
 }
 
-/// Normally returns `first_offset`, the first offset of the oldest open transaction, unchanged. If the deliberate bug
+/// Normally returns `first_offset`, the first offset of the oldest open transaction, unchanged. If the planted bug
 /// `last-stable-offset-ignored` is enabled, returns `None`, as if no transaction were open.
 pub fn first_unstable(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::LastStableOffsetIgnored))
 }
 
-/// Whether the deliberate bug `fenced-producer-accepted` is enabled. It makes the broker accept a producer with an old
+/// Whether the planted bug `fenced-producer-accepted` is enabled. It makes the broker accept a producer with an old
 /// epoch.
 pub fn accepts_old_epochs() -> bool {
     planted(Bug::FencedProducerAccepted)
@@ -403,7 +403,7 @@ pub fn accepts_old_epochs() -> bool {
 /// The last index of the metadata log when this process started; 0 on a node's first start.
 static HISTORY: AtomicU64 = AtomicU64::new(0);
 
-/// Stores the last index of the metadata log at process start. Deliberate bugs use it to tell whether the node has
+/// Stores the last index of the metadata log at process start. Planted bugs use it to tell whether the node has
 /// restarted.
 pub fn found_metadata(last: Option<u64>) {
     HISTORY.store(last.unwrap_or(0), Ordering::Relaxed);
@@ -414,13 +414,13 @@ pub fn is_restarted() -> bool {
     HISTORY.load(Ordering::Relaxed) > 0
 }
 
-/// Whether the deliberate bug `topic-lost-on-restart` makes this node skip a topic creation. `index` is the creation's
+/// Whether the planted bug `topic-lost-on-restart` makes this node skip a topic creation. `index` is the creation's
 /// index in the metadata log. The bug affects only topics that were created before the node restarted.
 pub fn forgets_topic(index: u64) -> bool {
     planted(Bug::TopicLostOnRestart) && index <= HISTORY.load(Ordering::Relaxed)
 }
 
-/// Returns the leader epoch to write into record batches. This is `epoch`, unless the deliberately injected bug
+/// Returns the leader epoch to write into record batches. This is `epoch`, unless the deliberately planted bug
 /// `epoch-stays` fixes it at 1.
 pub fn stamped_epoch(epoch: i32) -> i32 {
     if planted(Bug::EpochStays) { 1 } else { epoch }
@@ -462,7 +462,7 @@ impl OffsetPredictor {
         base
     }
 
-    /// Reserves offsets for a batch of `records` records and returns the first one. A deliberate bug uses it to ack a
+    /// Reserves offsets for a batch of `records` records and returns the first one. A planted bug uses it to ack a
     /// batch that it never writes to the log.
     pub fn predict_dropped(&mut self, log_end: i64, records: i64) -> i64 {
         let base = self.next.max(log_end);
@@ -471,19 +471,19 @@ impl OffsetPredictor {
     }
 
     /// Removes and returns the predicted base offset of the oldest pending Raft entry, or `None` if there is no
-    /// prediction. Call this when that entry commits or fails. Only deliberate bugs predict offsets, in order to ack
+    /// prediction. Call this when that entry commits or fails. Only planted bugs predict offsets, in order to ack
     /// records too early.
     pub fn complete(&mut self) -> Option<i64> {
         self.bases.pop_front()
     }
 
-    /// Forgets earlier predictions, so that the next predicted base offset is the log end. Only deliberate bugs predict
+    /// Forgets earlier predictions, so that the next predicted base offset is the log end. Only planted bugs predict
     /// offsets, in order to ack records before they are committed.
     pub fn reset(&mut self) {
         self.next = 0;
     }
 
-    /// Returns the predicted base offset of each uncommitted log entry, oldest first. Only deliberate test bugs need
+    /// Returns the predicted base offset of each uncommitted log entry, oldest first. Only planted bugs need
     /// these offsets, so the result is empty in a normal build.
     pub fn bases(&self) -> impl Iterator<Item = i64> {
         self.bases.iter().copied()

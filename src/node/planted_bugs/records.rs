@@ -23,7 +23,7 @@ pub fn age(batch: &[u8]) -> Option<Duration> {
     SystemTime::now().duration_since(UNIX_EPOCH + made).ok()
 }
 
-/// Whether a deliberately injected bug should corrupt `batch`. Returns true about once per [`EACH`] records, counted
+/// Whether a deliberately planted bug should corrupt `batch`. Returns true about once per [`EACH`] records, counted
 /// across all calls.
 pub fn is_due(batch: &[u8]) -> bool {
     static RECORDS: TriggerCounter = TriggerCounter::new();
@@ -31,7 +31,7 @@ pub fn is_due(batch: &[u8]) -> bool {
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
 }
 
-/// Returns `batches` with about one in 100 record values corrupted, for the deliberate bug `replica-diverges`. Only
+/// Returns `batches` with about one in 100 record values corrupted, for the planted bug `replica-diverges`. Only
 /// followers are affected. The leader's batches, which have no leader epoch yet, are returned unchanged.
 pub fn diverged(batches: Bytes) -> Bytes {
     let split = records::split(batches.clone()).unwrap_or_default();
@@ -89,7 +89,7 @@ pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     records::records(&cut).ok().map(|_| cut)
 }
 
-/// Returns a copy of the batch with its producer id, epoch and sequence number cleared. The deliberate test bug
+/// Returns a copy of the batch with its producer id, epoch and sequence number cleared. The planted bug
 /// `wrong-partition` uses this so that another partition accepts the batch.
 pub fn without_producer(batch: &Bytes) -> Bytes {
     let mut free = BytesMut::from(&batch[..]);

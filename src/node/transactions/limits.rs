@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-/// Kafka's `transaction.max.timeout.ms`. Consumers with `read_committed` wait this long for a
-/// producer that has crashed.
-pub const MAX_TIMEOUT: Duration = Duration::from_mins(15);
 /// Kafka's `transactional.id.expiration.ms`.
 pub const ID_EXPIRATION: Duration = Duration::from_hours(7 * 24);
 /// Maximum bytes of a transactional id. Kafka allows 32 KiB, but no readable name is that long.

@@ -179,6 +179,38 @@ pub const ADMIN_APIS: &[SupportedApi] = &[
             "error_code:int16 throttle_time_ms:int32
             topics:[]{name:string partitions:[]{partition_index:int32 error_code:int16}}",
         ),
+    row(ApiKey::DescribeAcls, 1, 3)
+        .request(
+            "resource_type_filter:int8 resource_name_filter?:string pattern_type_filter:int8
+            principal_filter?:string host_filter?:string operation:int8 permission_type:int8",
+        )
+        .response(
+            "throttle_time_ms:int32 error_code:int16 error_message?:string
+            resources:[]{
+              resource_type:int8 resource_name:string pattern_type:int8
+              acls:[]{principal:string host:string operation:int8 permission_type:int8}}",
+        ),
+    row(ApiKey::CreateAcls, 1, 3)
+        .request(
+            "creations:[]{
+              resource_type:int8 resource_name:string resource_pattern_type:int8
+              principal:string host:string operation:int8 permission_type:int8}",
+        )
+        .response("throttle_time_ms:int32 results:[]{error_code:int16 error_message?:string}"),
+    row(ApiKey::DeleteAcls, 1, 3)
+        .request(
+            "filters:[]{
+              resource_type_filter:int8 resource_name_filter?:string pattern_type_filter:int8
+              principal_filter?:string host_filter?:string operation:int8 permission_type:int8}",
+        )
+        .response(
+            "throttle_time_ms:int32
+            filter_results:[]{
+              error_code:int16 error_message?:string
+              matching_acls:[]{
+                error_code:int16 error_message?:string resource_type:int8 resource_name:string
+                pattern_type:int8 principal:string host:string operation:int8 permission_type:int8}}",
+        ),
     row(ApiKey::DescribeClientQuotas, 0, 1)
         .request("components:[]{entity_type:string match_type:int8 match?:string} strict:bool")
         .response(

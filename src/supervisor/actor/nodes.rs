@@ -169,6 +169,7 @@ impl Supervisor {
             node,
             parent_pid: Some(std::process::id()),
             ports: self.spec.ports.of(node),
+            all_ports: self.spec.ports.0.clone(),
             advertised_port: Some(self.spec.port_in_metadata(node)),
             peers: peers.map(peer).collect(),
             data_dir: self.claimed.dir().node_data(node),

@@ -1,6 +1,7 @@
 //! Cluster names. They are file names that need no quoting in a shell.
 
 use std::fmt;
+use std::path::Path;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,24 @@ impl ClusterName {
     pub fn unique(command: &str) -> Self {
         let (pid, random) = (std::process::id(), rand::random::<u16>());
         Self(format!("{command}-{pid}-{random:04x}"))
+    }
+
+    /// Derives a name such as `shop-1f3a9c02` from the directory of a project file and a hash of its absolute path.
+    pub fn of_project(file: &Path) -> Self {
+        let directory = file
+            .parent()
+            .and_then(Path::file_name)
+            .unwrap_or_default()
+            .to_string_lossy();
+        let letters = directory
+            .chars()
+            .filter(|letter| letter.is_ascii_alphanumeric() || "-_".contains(*letter));
+        let hash = crc32c::crc32c(file.as_os_str().as_encoded_bytes());
+        Self(
+            format!("{}-{hash:08x}", letters.take(MAX / 2).collect::<String>())
+                .trim_start_matches('-')
+                .to_owned(),
+        )
     }
 
     pub fn as_str(&self) -> &str {

@@ -41,6 +41,8 @@ pub struct LaunchRequest {
     pub home: DataLocation,
     /// The ports of a new cluster. A stored cluster moves only to a base that was asked for.
     pub ports: PlanPolicy,
+    /// See [`PortLayout::kafka`]. A stored cluster moves to these ports.
+    pub kafka_ports: Vec<u16>,
     /// Whether the nodes of a new cluster have a search port.
     pub search: SearchPortUse,
     pub links: LinkMode,
@@ -69,6 +71,7 @@ impl LaunchRequest {
             containers: None,
             home: DataLocation::Default,
             ports: PlanPolicy::Default,
+            kafka_ports: Vec::new(),
             search: SearchPortUse::On,
             links: LinkMode::Relayed,
             settings: Settings::default(),
@@ -82,6 +85,7 @@ impl LaunchRequest {
     pub fn layout(&self) -> PortLayout {
         PortLayout {
             engine: self.engine.clone().unwrap_or_default(),
+            kafka: self.kafka_ports.clone(),
             ..self.search.into()
         }
     }

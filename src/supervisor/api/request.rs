@@ -121,6 +121,8 @@ pub enum Request {
     /// Writes the [`Traffic`](super::traffic::Traffic) to a new file, and returns its path. It is too
     /// large for a response.
     Traffic,
+    /// Discards the traffic that has been recorded so far, if any.
+    ClearTraffic,
     /// Returns an [`InjectedFault`] when the fault is proven; `None` if its node is already down or paused.
     Inject {
         fault: Fault,

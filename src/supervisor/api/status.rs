@@ -194,6 +194,19 @@ impl ActiveFault {
 }
 
 impl ClusterStatus {
+    /// The address of the browser page on the first ready node. `None` without one, without search, or with another engine.
+    pub fn page_url(&self) -> Option<String> {
+        let port = self
+            .nodes
+            .iter()
+            .find(|node| node.is_ready())?
+            .ports
+            .search?;
+        self.engine
+            .is_none()
+            .then(|| format!("http://127.0.0.1:{port}/_ui"))
+    }
+
     /// Updates the remaining time of each fault, because the status may have been published a while
     /// ago.
     pub fn count_down(&mut self, now: Instant) {

@@ -200,6 +200,12 @@ impl Client {
             Request::Command(command) => Ok(json!(context.command(command).await?)),
             Request::WaitReady { timeout } => Ok(json!(context.wait_ready(timeout).await?)),
             Request::Activity => Ok(json!(context.traffic()?.lock().activity())),
+            Request::ClearTraffic => {
+                if let Some(traffic) = &context.traffic {
+                    traffic.lock().clear();
+                }
+                Ok(Value::Null)
+            }
             Request::Traffic => Ok(json!(context.write_traffic().await?)),
             Request::Inject { fault, lasting } => Ok(json!(
                 injector::inject(context, vec![fault], lasting).await?.pop()

@@ -14,8 +14,9 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::stored_cluster::{find_dir, locked, not_running};
 use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
-use crate::model::{Capability, ClusterSpec, Engine, NodeId};
+use crate::model::{Capability, Engine, NodeId};
 use crate::supervisor::api::traffic::{Activity, Traffic};
 use crate::supervisor::api::{
     ActionRequest, ActionResult, ActiveFault, ClusterEvent, ClusterName, ClusterStatus, Command,
@@ -25,8 +26,8 @@ use crate::supervisor::api::{
 use crate::supervisor::probe::{metadata_within, wait_until_ports_close};
 use crate::supervisor::process::lines::Lines;
 use crate::supervisor::relay::peers::link_probe::{self, LinkProbeError};
+use crate::supervisor::state_dir::ClusterDir;
 use crate::supervisor::state_dir::user_dirs::{UserDirs, socket_name};
-use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
 
 /// How long a new supervisor may take to bind its socket.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,56 +52,6 @@ pub struct ClusterHandle {
     user_dirs: UserDirs,
     /// The process id of the only supervisor that this handle may reach; `None` for any.
     supervisor: Option<i32>,
-}
-
-/// The stored spec of a cluster, running or not. Fails if the cluster does not exist, or its spec is
-/// unreadable.
-pub fn locate(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, ControlError> {
-    let dir = find_dir(user_dirs, name)?;
-    let spec = dir.load_spec();
-    let spec = spec.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
-    spec.ok_or_else(|| no_cluster(name))
-}
-
-/// Deletes a stopped cluster with all its data. If only the log of its supervisor is left, deletes the log.
-/// Fails if the cluster is running, does not exist, or cannot be removed.
-pub fn wipe(user_dirs: &UserDirs, name: &ClusterName) -> Result<(), ControlError> {
-    if find(user_dirs, name).is_none() {
-        let removed = std::fs::remove_file(user_dirs.supervisor_log(name));
-        return removed.map_err(|_none| no_cluster(name));
-    }
-    let refused = |error| ControlError::of(ControlErrorCode::Precondition, &error);
-    match take_existing(user_dirs, name) {
-        Ok(Some(ClaimResult::Taken(claimed))) => claimed.wipe_with_log().map_err(refused),
-        Ok(None) => Ok(()),
-        Ok(Some(ClaimResult::Busy(dir))) => {
-            Err(locked(name, dir.path(), "the cluster is still running"))
-        }
-        Err(error) => Err(refused(error)),
-    }
-}
-
-fn find_dir(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterDir, ControlError> {
-    find(user_dirs, name).ok_or_else(|| no_cluster(name))
-}
-
-fn no_cluster(name: &ClusterName) -> ControlError {
-    let message = format!("there is no cluster {name}");
-    ControlError::new(ControlErrorCode::NoCluster, message)
-        .with_problem(name.as_str(), Problem::NoCluster)
-}
-
-fn not_running(name: &ClusterName) -> ControlError {
-    let message = format!("cluster {name} is not running");
-    ControlError::new(ControlErrorCode::NotRunning, message)
-        .with_problem(name.as_str(), Problem::NotRunning)
-}
-
-fn locked(name: &ClusterName, directory: &Path, why: &str) -> ControlError {
-    let message = format!("the directory of cluster {name} is locked: {why}");
-    ControlError::new(ControlErrorCode::Locked, message)
-        .fact(format!("directory: {}", directory.display()))
-        .with_problem(name.as_str(), Problem::Locked(directory.to_owned()))
 }
 
 impl ClusterHandle {
@@ -193,6 +144,11 @@ impl ClusterHandle {
     /// Fails if `scope` names a fault that is not active, or a node does not start.
     pub async fn heal(&self, scope: HealScope) -> Result<Vec<ActiveFault>, ControlError> {
         self.request(&Request::Heal(scope), ACTION_TIMEOUT).await
+    }
+
+    /// Discards the recorded traffic, so that a verdict covers only what follows. Fails if the cluster is not running.
+    pub async fn clear_traffic(&self) -> Result<(), ControlError> {
+        self.request(&Request::ClearTraffic, ACTION_TIMEOUT).await
     }
 
     /// Asks the supervisor for a summary of the Kafka client traffic so far. Fails if the cluster is unreachable, or

@@ -4,3 +4,4 @@ pub mod cluster_handle;
 pub mod launcher;
 pub mod profile;
 pub mod repair;
+pub mod stored_cluster;

@@ -2,5 +2,6 @@
 //! the conditions for READY.
 
 pub mod conditions;
+pub mod dry_run;
 pub mod error;
 pub mod prepare;

@@ -3,7 +3,6 @@
 //!
 //! A stored cluster keeps its nodes, and its ports unless it is stopped and the request names others.
 //! A request that contradicts it is rejected.
-//! [`dry_run`] does the same checks, except that of free space, without changing anything (`--dry-run`).
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -13,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::error::{PortConflict, StartError};
 use crate::model::defaults::{
     FIRST_WAL_BYTES, LOW_DISK_SPACE, MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT,
-    ORPHAN_RETRY_PAUSE, PORT_BASE, WAL_BYTES,
+    ORPHAN_RETRY_PAUSE, PORT_STRIDE, WAL_BYTES,
 };
 use crate::model::{
     Capability, ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service,
@@ -160,18 +159,31 @@ async fn spec_with_ports(
 }
 
 /// The ports with which a stored cluster starts.
-fn next_ports(spec: &ClusterSpec, request: &LaunchRequest) -> Result<PortPlan, StartError> {
-    let PlanPolicy::Asked(base) = request.ports else {
-        return Ok(spec.ports.clone());
-    };
+pub(super) fn next_ports(
+    spec: &ClusterSpec,
+    request: &LaunchRequest,
+) -> Result<PortPlan, StartError> {
+    let mut pairs = spec.ports.0.iter().zip(&request.kafka_ports);
+    let has_kafka_ports = pairs.all(|(node, port)| node.kafka == *port);
     let search = spec.ports.0[0]
         .search
         .map_or(SearchPortUse::Off, |_| SearchPortUse::On);
     let layout = PortLayout {
         engine: spec.engine.clone(),
+        kafka: request.kafka_ports.clone(),
         ..search.into()
     };
-    ports::plan(spec.nodes(), base, &layout).map_err(|error| StartError::NodePorts(error.into()))
+    let plan = |base| ports::plan(spec.nodes(), base, &layout);
+    let plan = match request.ports {
+        PlanPolicy::Asked(base) => plan(base),
+        _ if has_kafka_ports => Ok(spec.ports.clone()),
+        // The other ports stay, unless Kafka now needs one of them.
+        _ => {
+            let base = spec.ports.0[0].raft - Service::Raft as u16;
+            plan(base).or_else(|_| plan(base + PORT_STRIDE / 2))
+        }
+    };
+    plan.map_err(|error| StartError::NodePorts(error.into()))
 }
 
 async fn prepare_spec(
@@ -186,6 +198,7 @@ async fn prepare_spec(
         spec.engine = engine.clone();
     }
 
+    notices.extend(request.settings.notes(&spec.engine));
     let many = spec.nodes() > MAX_RELAYED_NODES;
     if many && request.links == LinkMode::Relayed {
         notices.push(format!(
@@ -252,7 +265,7 @@ fn open_ports(spec: &ClusterSpec) -> Option<String> {
 }
 
 /// The notice for a cluster of two nodes.
-fn loss_of_one(nodes: usize) -> Option<String> {
+pub(super) fn loss_of_one(nodes: usize) -> Option<String> {
     let text = "a cluster of two nodes cannot be used while one of them is down; three nodes can";
     (nodes == 2).then(|| text.to_owned())
 }
@@ -283,12 +296,12 @@ fn refuse_too_many_nodes(request: &LaunchRequest) -> Result<(), StartError> {
     }
 }
 
-fn nodes(request: &LaunchRequest) -> usize {
+pub(super) fn nodes(request: &LaunchRequest) -> usize {
     let default = request.engine.as_ref().map_or(NODES, Engine::default_nodes);
     usize::from(request.nodes.unwrap_or(default))
 }
 
-fn acquire(
+pub(super) fn acquire(
     user_dirs: &UserDirs,
     locks: &PortLocks,
     request: &LaunchRequest,
@@ -318,14 +331,18 @@ fn acquire(
     })
 }
 
-fn conflict(user_dirs: &UserDirs, stored: Option<&ClusterName>, error: LeaseError) -> StartError {
+pub(super) fn conflict(
+    user_dirs: &UserDirs,
+    stored: Option<&ClusterName>,
+    error: LeaseError,
+) -> StartError {
     match error {
         LeaseError::Taken(taken) => PortConflict::new(user_dirs, stored.cloned(), taken).into(),
         other => StartError::NodePorts(other),
     }
 }
 
-fn moved(acquired: &AcquiredPorts) -> Option<String> {
+pub(super) fn moved(acquired: &AcquiredPorts) -> Option<String> {
     let by = acquired.moved_by;
     (by > 0).then(|| format!("a default port is taken, or belongs to a stopped cluster: all ports were moved up by {by}"))
 }
@@ -342,7 +359,7 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
         id: ClusterId::random(),
         secret,
         ports: plan.clone(),
-        settings: Settings::default(),
+        settings: Settings::of_new_cluster(&request.layout().engine),
         direct: false,
         client_links: None,
         containers: None,
@@ -403,7 +420,7 @@ pub fn refuse_contradiction(
 }
 
 /// The stored cluster of this name. Fails if the request contradicts it.
-fn stored(
+pub(super) fn stored(
     user_dirs: &UserDirs,
     request: &LaunchRequest,
 ) -> Result<(Option<ClusterDir>, Option<ClusterSpec>), StartError> {
@@ -429,72 +446,4 @@ fn stored(
         }
     }
     Ok((Some(dir), spec))
-}
-
-/// What a request would start.
-#[derive(Debug, Clone, PartialEq)]
-pub struct DryRun {
-    pub ports: PortPlan,
-    /// `None` if the cluster does not exist.
-    pub directory: Option<ClusterDir>,
-    /// Whether the cluster is stored already.
-    pub stored: bool,
-    pub links: LinkMode,
-    /// Messages for the user.
-    pub notices: Vec<String>,
-}
-
-/// Returns the ports and directory that the requested cluster would use, without starting it. Fails if the request is
-/// invalid, contradicts the cluster's saved configuration, or needs ports that are not available.
-pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, StartError> {
-    let (directory, stored) = stored(user_dirs, request)?;
-    let mut notices = Vec::new();
-    // A running cluster holds its ports. Do not try to lease them, because that would fail.
-    let runs = directory.as_ref().is_some_and(ClusterDir::is_locked);
-    let ports = match &stored {
-        Some(spec) => {
-            let plan = next_ports(spec, request)?;
-            if !runs {
-                let lease = ports::lease(&user_dirs.port_locks()?, plan.clone());
-                lease.map_err(|error| conflict(user_dirs, Some(&request.cluster), error))?;
-            }
-            plan
-        }
-        None if runs => planned(request)?,
-        None => {
-            let acquired = acquire(user_dirs, &user_dirs.port_locks()?, request)?;
-            notices.extend(moved(&acquired));
-            acquired.lease.plan().clone()
-        }
-    };
-    if stored.is_none() {
-        notices.extend(loss_of_one(ports.0.len()));
-    }
-    let many = ports.0.len() > MAX_RELAYED_NODES;
-    let engine = request
-        .engine
-        .as_ref()
-        .or(stored.as_ref().map(|spec| &spec.engine));
-    Ok(DryRun {
-        links: if many || engine.and_then(Engine::why_no_relays).is_some() {
-            LinkMode::Direct
-        } else {
-            request.links
-        },
-        ports,
-        directory,
-        stored: stored.is_some(),
-        notices,
-    })
-}
-
-/// The ports that a dry run shows while another process creates the cluster. They are a guess,
-/// because that process has not stored its choice yet.
-fn planned(request: &LaunchRequest) -> Result<PortPlan, StartError> {
-    let base = match request.ports {
-        PlanPolicy::Asked(base) => base,
-        PlanPolicy::Default | PlanPolicy::Random => PORT_BASE,
-    };
-    let plan = ports::plan(nodes(request), base, &request.layout());
-    plan.map_err(|error| StartError::NodePorts(error.into()))
 }

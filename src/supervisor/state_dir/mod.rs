@@ -16,6 +16,7 @@ mod catalog;
 mod claim;
 pub mod disk_faults;
 mod link;
+pub mod project_state;
 #[cfg(test)]
 mod tests;
 pub mod user_dirs;
@@ -37,6 +38,7 @@ const MARKER: &str = ".chronik-dev";
 const SPEC: &str = "cluster.json";
 const NODE_SPEC: &str = "node.json";
 const FORMED: &str = "formed";
+const PROJECT: &str = "chronik-project";
 const CONTROL: &str = "control";
 const KEEP_LOGS: &str = "keep-logs";
 const NODE_LOG: &str = "node.log";

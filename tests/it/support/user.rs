@@ -308,3 +308,29 @@ pub(crate) fn nodes_under(directory: &Path) -> Vec<i32> {
     let directory = directory.to_str().unwrap();
     processes_with(|words, _| words.contains(" node --spec ") && words.contains(directory))
 }
+
+impl User {
+    /// Runs a shell script in the user's directory, and returns its stdout. Each of its commands must succeed.
+    pub(crate) fn script(&self, script: &str) -> String {
+        let output = self
+            .shell(&format!("set -e; {script}"))
+            .current_dir(self.path(""))
+            .output()
+            .expect("sh runs");
+        assert!(
+            output.status.success(),
+            "{script}: {}",
+            describe_output(&output)
+        );
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Runs a shell command in the user's directory. It must exit with `exit`, and print `text`.
+    pub(crate) fn expect(&self, command: &str, exit: i32, text: &str) {
+        let output = self.script(&format!("({command}) 2>&1 && echo exit 0 || echo exit $?"));
+        assert!(
+            output.contains(text) && output.ends_with(&format!("exit {exit}\n")),
+            "{command}: {output}"
+        );
+    }
+}

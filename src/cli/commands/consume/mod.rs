@@ -22,7 +22,7 @@ const GIVE_UP_AFTER: Duration = Duration::from_mins(1);
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  chronik-dev consume orders --from-beginning",
-    after_long_help = "With --from-beginning or --offset, reading stops at the offset where the log ended at the start, unless --follow is given. \
+    after_long_help = "With --from-beginning, --offset or --last, reading stops at the offset where the log ended at the start, unless --follow is given. \
 Without them, only new records are read, until --max or Ctrl-C.\n\n\
 With --group, the partitions are shared with the group's other consumers. Any client with the range assignor can join. \
 Reading starts at the committed offset; if there is none, at the first record with --from-beginning, otherwise at new records. \
@@ -38,18 +38,21 @@ pub struct Args {
     /// Start at the earliest offset
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
-    /// Start at this offset
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    /// Start at this offset; if negative, this far before the end of each partition
+    #[arg(short, long, value_name = "N", allow_negative_numbers = true)]
     offset: Option<i64>,
+    /// Start with the last N records of the topic
+    #[arg(long, alias = "tail", value_name = "N", conflicts_with_all = ["offset", "from_beginning", "group"])]
+    last: Option<u32>,
     /// Read only this partition
-    #[arg(long, value_name = "N")]
+    #[arg(short, long, value_name = "N")]
     partition: Option<u32>,
     /// Join this consumer group, and commit the printed records
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["offset", "partition"],
+    #[arg(short, long, value_name = "NAME", conflicts_with_all = ["offset", "partition"],
           value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
     /// Stop after this number of records
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max: Option<u64>,
     /// Wait for new records at the end
     #[arg(short, long)]
@@ -65,7 +68,7 @@ impl Args {
     fn start(&self) -> Start {
         match self.offset {
             Some(offset) => Start::Offset(offset),
-            None if self.from_beginning => Start::Earliest,
+            None if self.from_beginning || self.last.is_some() => Start::Earliest,
             None => Start::Latest,
         }
     }
@@ -97,7 +100,7 @@ async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult
     let settings = ConsumerSettings {
         bootstrap: target.brokers.clone(),
         topic: args.topic.clone(),
-        partitions: args.partition.map_or(Partitions::All, Partitions::One),
+        partitions: partitions(args, target).await?,
         start: args.start(),
         end: args.end(),
         place_within: GIVE_UP_AFTER,
@@ -129,6 +132,44 @@ async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult
     let mut positions: BTreeMap<u32, i64> = consumer.positions().collect();
     positions.extend(reading.cut);
     Ok(reading.sink.conclude(&positions))
+}
+
+/// The partitions to read, with their first offsets if these depend on the end of the log.
+async fn partitions(args: &Args, target: &Target) -> Result<Partitions, Failure> {
+    let selected = args.partition.map_or(Partitions::All, Partitions::One);
+    let from_end = args.offset.filter(|offset| *offset < 0);
+    if from_end.is_none() && args.last.is_none() {
+        return Ok(selected);
+    }
+    target.require_topic(&args.topic).await?;
+    let starts = target
+        .admin("find the last records", async |admin| {
+            let ranges = admin.ranges(&args.topic, args.partition).await?;
+            let last = admin
+                .last_records(&args.topic, &ranges, args.last.unwrap_or(0) as usize)
+                .await?;
+            let mut starts: BTreeMap<_, _> = ranges
+                .into_iter()
+                .map(|(partition, range)| {
+                    (
+                        partition,
+                        Some(range.start.max(range.end + from_end.unwrap_or(0))),
+                    )
+                })
+                .collect();
+            starts.extend(
+                last.iter()
+                    .map(|(partition, record)| (*partition, Some(record.offset))),
+            );
+            Ok(starts)
+        })
+        .await?;
+    // The consumer reports a partition that does not exist.
+    Ok(if starts.is_empty() {
+        selected
+    } else {
+        Partitions::From(starts)
+    })
 }
 
 /// Waits until [`Target::leaderless`] reports a partition that this command reads, and returns the

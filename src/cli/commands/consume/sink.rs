@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::Args;
 use crate::cli::output::outcome::{Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
+use crate::client::json_record::to_json;
 use crate::protocol::records::Record;
 
 /// Default of `--max` with `--json`, which keeps all records in memory until the end.
@@ -69,9 +70,9 @@ impl<'a> Sink<'a> {
                 Style::Template(template) => {
                     fill(&mut out, template, self.topic, partition, record);
                 }
-                Style::JsonLines => out.extend(as_json(partition, record).to_string().into_bytes()),
+                Style::JsonLines => out.extend(to_json(partition, record).to_string().into_bytes()),
                 Style::Envelope(all) => {
-                    all.push(as_json(partition, record));
+                    all.push(to_json(partition, record));
                     continue;
                 }
             }
@@ -110,22 +111,6 @@ fn print(out: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     let printed = stdout.write_all(out).and_then(|()| stdout.flush());
     printed.map_err(|error| Failure::stdout(&error))
-}
-
-fn as_json(partition: u32, record: &Record) -> Value {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let headers = record
-        .headers
-        .iter()
-        .map(|(key, value)| json!({ "key": text(key), "value": value.as_deref().map(text) }));
-    json!({
-        "partition": partition,
-        "offset": record.offset,
-        "timestamp": record.timestamp,
-        "key": record.key.as_deref().map(text),
-        "value": record.value.as_deref().map(text),
-        "headers": headers.collect::<Vec<_>>(),
-    })
 }
 
 /// Fills a template with the fields of a record. Unknown names in braces stay as they are.

@@ -35,7 +35,7 @@ pub struct Args {
 /// Runs the `doctor` command, which checks whether this machine can run a cluster. A serious problem results in a
 /// nonzero exit code. Returns `Err` only if the checks cannot start.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer);
+    let cluster = args.cluster.choose(printer)?;
     let plan_of = match find(&user_dirs(), &cluster.name) {
         Some(directory) if directory.is_locked() => PortPlanOwner::Running(&cluster.name),
         Some(_) => PortPlanOwner::Stopped(&cluster.name),

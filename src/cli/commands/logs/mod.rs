@@ -59,7 +59,7 @@ pub struct Args {
 
 /// Prints the nodes' logs, merged by time. Fails if the cluster or a selected node does not exist.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer);
+    let cluster = args.cluster.choose(printer)?;
     let spec = cluster.spec()?;
     let dir = find(&user_dirs(), &cluster.name).expect("its spec was just read");
     block_on(async {

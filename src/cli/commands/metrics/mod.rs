@@ -83,7 +83,7 @@ fn parse_over(text: &str) -> Result<Duration, String> {
 /// Prints the nodes' metrics or, with `--export`, writes Prometheus and Grafana files. Fails if the engine has
 /// no metrics or, except for `--export`, the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer);
+    let cluster = args.cluster.choose(printer)?;
     let spec = cluster.spec_with(Capability::Metrics, "metrics")?;
     block_on(async {
         if args.export.is_none() {

@@ -241,7 +241,7 @@ fn either(
 }
 
 async fn inject(printer: &Printer, fault: RequestedFault, common: &Common) -> CommandResult {
-    let cluster = common.cluster.choose(printer);
+    let cluster = common.cluster.choose(printer)?;
     let fault = match fault {
         RequestedFault::Nodes(fault) => Fault::Link(fault),
         RequestedFault::Clients(ends, effect) => {
@@ -253,7 +253,7 @@ async fn inject(printer: &Printer, fault: RequestedFault, common: &Common) -> Co
 
 fn heal(printer: &Printer, cluster: &ClusterNameArgs) -> CommandResult {
     block_on(async {
-        let handle = cluster.choose(printer).connect().await?;
+        let handle = cluster.choose(printer)?.connect().await?;
         handle.heal(HealScope::Network).await?;
         let faults = handle.status().await?.faults;
         let data = json!({ "faults": render::to_json(&faults) });

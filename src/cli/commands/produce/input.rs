@@ -4,9 +4,8 @@ use std::io::{BufRead, Read};
 
 use tokio::sync::mpsc;
 
-/// Maximum length of a line. A batch with one such record is smaller than the default of
-/// `message.max.bytes`, 1 048 588 bytes.
-pub const MAX_LINE: u64 = 1_000_000;
+/// Maximum length of a line. No topic takes a larger record.
+pub const MAX_LINE: u64 = crate::model::defaults::MAX_BATCH_BYTES as u64;
 const READ_AHEAD: usize = 256;
 
 pub enum Source {

@@ -1,10 +1,12 @@
 //! `produce TOPIC`: sends the lines of stdin, or generated records.
 
 mod input;
+mod record_args;
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value, json};
 
@@ -12,16 +14,15 @@ use super::bench::acks_words;
 use crate::cli::context::duration::millis;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs, no_leader};
+use crate::cli::output::mistake;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::counted;
 use crate::client::producer::{
-    Acked, Acks, AttemptError, Failed, Idempotence, NewRecord, OpenError, Producer, ProducerEvent,
+    Acked, Acks, AttemptError, Failed, Idempotence, OpenError, Producer, ProducerEvent,
     ProducerSettings, PushError,
 };
-use crate::client::{
-    CallError, ClientError, ErrorCode, LeaderlessPartition, bootstrap, partitioner,
-};
+use crate::client::{CallError, ClientError, ErrorCode, LeaderlessPartition, bootstrap};
 use input::{Line, MAX_LINE, Source};
 
 /// Topic setting: the maximum size of a batch.
@@ -50,11 +51,10 @@ pub struct Args {
     /// Topic name; the topic must exist
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     topic: String,
-    /// Separator of key and value in a line; without it, records have no key
-    #[arg(long, value_name = "TEXT", conflicts_with = "count")]
-    key_separator: Option<String>,
+    #[command(flatten)]
+    record: record_args::RecordArgs,
     /// Send all records to this partition
-    #[arg(long, value_name = "N")]
+    #[arg(short, long, value_name = "N")]
     partition: Option<u32>,
     /// Required acknowledgements
     #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_words())]
@@ -161,6 +161,9 @@ struct ProduceRun {
     producer: Producer,
     started: Instant,
     number: u64,
+    lines: u64,
+    /// Why the last line is not a record. The command then reads no more input.
+    invalid_line: Option<String>,
     bytes: u64,
     tallies: Vec<Tally>,
     given_up: u64,
@@ -198,6 +201,8 @@ impl ProduceRun {
             producer,
             started: Instant::now(),
             number: 0,
+            lines: 0,
+            invalid_line: None,
             bytes: 0,
             given_up: 0,
             failed_attempts: 0,
@@ -216,7 +221,7 @@ impl ProduceRun {
     ) -> Result<(), Failure> {
         let mut leaderless = pin!(target.leaderless(&args.topic));
         let mut ended = false;
-        let mut held: Option<Vec<u8>> = None;
+        let mut held: Option<Bytes> = None;
         while !ended || held.is_some() || self.producer.is_busy() {
             let busy = self.producer.is_busy();
             let reading = !ended && held.is_none();
@@ -235,25 +240,27 @@ impl ProduceRun {
                     leaderless.set(target.leaderless(&args.topic));
                 }
             }
-            if self.too_large.is_some() {
+            if self.too_large.is_some() || self.invalid_line.is_some() {
                 // Read no more input, but wait for the acks of the records before the one that is
-                // too large.
+                // too large or invalid.
                 (ended, held) = (true, None);
             }
             if let Some(line) = held.take()
-                && !self.push(args, &line)?
+                && !self.push(args, &line)
             {
                 held = Some(line);
             }
+            ended |= self.invalid_line.is_some();
         }
         Ok(())
     }
 
-    fn whole(&mut self, line: Line) -> Option<Vec<u8>> {
+    fn whole(&mut self, line: Line) -> Option<Bytes> {
+        self.lines += 1;
         match line {
-            Line::Whole(line) => Some(line),
+            Line::Whole(line) => Some(line.into()),
             Line::TooLong(bytes) => {
-                let number = self.number + 1;
+                let number = self.lines;
                 self.too_large = Some(TooLarge::Line { number, bytes });
                 None
             }
@@ -262,30 +269,29 @@ impl ProduceRun {
 
     /// Returns `false` if the producer's buffer is full. The caller then retries after the next
     /// event.
-    fn push(&mut self, args: &Args, line: &[u8]) -> Result<bool, Failure> {
-        let (key, value) = match &args.key_separator {
-            Some(separator) => split(line, separator.as_bytes()),
-            None => (None, line),
+    fn push(&mut self, args: &Args, line: &Bytes) -> bool {
+        let record = args
+            .record
+            .record(line)
+            .inspect_err(|error| self.invalid_line = Some(mistake::in_json(error)));
+        let Ok(Some(record)) = record else {
+            return true;
         };
-        let partitions = self.producer.partitions();
-        let partition = match (args.partition, key) {
-            (Some(partition), _) => partition,
-            (None, Some(key)) => partitioner::of_key(key, partitions),
-            (None, None) => (self.number % u64::from(partitions)) as u32,
-        };
-        let value = Some(value);
+        let partition = args
+            .partition
+            .unwrap_or_else(|| record.choose_partition(self.number, self.producer.partitions()));
         match self
             .producer
-            .push(partition, NewRecord { key, value }, Instant::now())
+            .push(partition, record.as_new(), Instant::now())
         {
             Ok(_number) => {
                 self.number += 1;
                 self.bytes += line.len() as u64;
-                Ok(true)
             }
-            Err(PushError::Full) => Ok(false),
-            Err(error @ PushError::NoPartition(_)) => Err(Failure::usage(error.to_string())),
+            Err(PushError::Full) => return false,
+            Err(error @ PushError::NoPartition(_)) => self.invalid_line = Some(error.to_string()),
         }
+        true
     }
 
     fn note(&mut self, printer: &Printer, event: ProducerEvent) {
@@ -383,7 +389,13 @@ impl ProduceRun {
             }
             .hint(target.status_hint()));
         }
-        printer.say(format!("{} acked", counted(self.number, "message")));
+        let acked = format!("{} acked", counted(self.number, "message"));
+        if let Some(why) = &self.invalid_line {
+            return Err(Failure::usage(format!("line {}: {why}", self.lines))
+                .fact(format!("{acked} before it; later records were not sent"))
+                .with_data(data));
+        }
+        printer.say(acked);
         Ok(Outcome::new(data))
     }
 
@@ -439,31 +451,5 @@ impl TooLarge {
                 ))
             }
         }
-    }
-}
-
-/// Key and value of a line. Without the separator there is no key.
-fn split<'a>(line: &'a [u8], separator: &[u8]) -> (Option<&'a [u8]>, &'a [u8]) {
-    if separator.is_empty() {
-        return (None, line);
-    }
-    let at = line
-        .windows(separator.len())
-        .position(|part| part == separator);
-    match at {
-        Some(at) => (Some(&line[..at]), &line[at + separator.len()..]),
-        None => (None, line),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_input_line_is_split_into_key_and_value_at_the_first_separator() {
-        assert_eq!(split(b"a:b:c", b":"), (Some(&b"a"[..]), &b"b:c"[..]));
-        assert_eq!(split(b"abc", b"::"), (None, &b"abc"[..]));
-        assert_eq!(split(b"abc", b""), (None, &b"abc"[..]));
     }
 }

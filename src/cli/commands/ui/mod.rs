@@ -43,7 +43,7 @@ pub struct Args {
 
 /// Shows the dashboard. Fails without a terminal, or if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer);
+    let cluster = args.cluster.choose(printer)?;
     need_terminal(printer, &cluster)?;
     watch(printer, &cluster)
 }

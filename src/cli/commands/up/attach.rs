@@ -6,7 +6,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{Args, LOOK_AGAIN};
 use crate::cli::context::cluster::user_dirs;
-use crate::cli::context::launch::reached;
+use crate::cli::context::launch::ReadyCluster;
+use crate::cli::context::project::Project;
 use crate::cli::output::advice::command;
 use crate::cli::output::outcome::{CommandResult, Failure};
 use crate::cli::output::printer::Printer;
@@ -23,7 +24,12 @@ const DURING_FAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs `up` on a cluster that is already running: starts exited nodes, resumes paused ones, and waits for
 /// readiness. Fails if the options conflict with the cluster's spec, or on a timeout.
-pub async fn attach(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
+pub async fn attach(
+    printer: &Printer,
+    args: &Args,
+    request: &LaunchRequest,
+    project: &Project,
+) -> CommandResult {
     let deadline = Instant::now() + request.timeout;
     let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;
     refuse_contradiction(&user_dirs(), request)
@@ -43,7 +49,9 @@ pub async fn attach(printer: &Printer, args: &Args, request: &LaunchRequest) -> 
     let warnings = not_ready(&status)
         .chain(unmet(request, &status))
         .chain(loss);
-    Ok(reached(&status).with_warnings(warnings.collect()))
+    let mut ready = ReadyCluster::set_up(status.clone(), project).await?;
+    ready.warnings.extend(warnings);
+    Ok(ready.announce(printer))
 }
 
 /// A node that is stopping can be started only after it has exited.
@@ -68,7 +76,7 @@ async fn until_ready(
 ) -> Result<ClusterStatus, Failure> {
     let (began, engine) = (
         Instant::now(),
-        locate(&user_dirs(), &args.cluster.named().name)?.engine,
+        locate(&user_dirs(), &args.cluster.named()?.name)?.engine,
     );
     // The dashboard shows what is not ready.
     let wait = if args.ui {

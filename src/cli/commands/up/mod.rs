@@ -4,17 +4,21 @@ mod attach;
 mod dry_run;
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use clap::builder::FalseyValueParser;
-use tokio::sync::{broadcast, oneshot};
+use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::ui;
 use crate::cli::context::client_options::ClientArgs;
 use crate::cli::context::cluster::{ClusterNameArgs, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
-use crate::cli::context::launch::{detach, reached, ready, ready_line, start};
+use crate::cli::context::launch::{ReadyCluster, detach, ready_line, start, with_project};
+use crate::cli::context::project::{Project, refuse_other_project};
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
@@ -37,6 +41,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
     after_help = "Example:\n  chronik-dev up --nodes 3",
     after_long_help = "\
 CHRONIK_<FLAG> sets any flag (CHRONIK_NODES=5). A flag on the command line overrides it.
+Both override the project file, chronik.toml, which can also declare topics and their records.
 
 Exit codes:
   0    the cluster was ready, then stopped by `down` or one Ctrl-C; with -d: it is ready
@@ -100,8 +105,12 @@ pub struct Args {
 /// Starts a cluster, or attaches to a running one. Fails if an option is invalid, or the cluster does not
 /// become ready.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let request = args.request(printer)?;
-    let cluster = args.cluster.named();
+    let project = Arc::new(args.options.project()?);
+    let request = args.request(printer, &project)?;
+    if let Some(path) = &project.path {
+        refuse_other_project(&request.cluster, path)?;
+    }
+    let cluster = args.cluster.named()?;
     if args.dry_run {
         return dry_run::plan(&request);
     }
@@ -123,7 +132,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         }
     }
     if is_running(&request) {
-        let attached = block_on(attach(printer, args, &request));
+        let attached = block_on(attach(printer, args, &request, &project));
         match attached {
             Ok(ready) if args.ui => return ui::watch(printer, &cluster).map(|_left| ready),
             Err(failure) if failure.code == ControlErrorCode::NotRunning.as_str() => {}
@@ -137,14 +146,20 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     }
     if args.ui {
         return block_on(async {
-            let launched = start(&request).await?;
+            let launched = if project.path.is_some() {
+                let (launched, ready) = with_project(printer, &request, &project).await?;
+                ready.warn(printer);
+                launched
+            } else {
+                start(&request).await?
+            };
             ui::own(printer, &cluster, launched).await
         });
     }
     if args.detach {
-        block_on(detached(printer, args, &request))
+        block_on(detached(printer, args, &request, &project))
     } else {
-        foreground(printer, args, &request)
+        foreground(printer, args, &request, &project)
     }
 }
 
@@ -175,15 +190,10 @@ async fn until_gone(request: &LaunchRequest) -> Result<(), Failure> {
 }
 
 impl Args {
-    fn request(&self, printer: &Printer) -> Result<LaunchRequest, Failure> {
-        let engine = self.options.engine.installed(printer)?;
-        let stored = || {
-            Some(
-                locate(&user_dirs(), &self.cluster.named().name)
-                    .ok()?
-                    .engine,
-            )
-        };
+    fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
+        let (mut options, cluster) = (self.options.or_from(project), self.cluster.named()?.name);
+        let engine = options.engine.installed(printer)?;
+        let stored = || Some(locate(&user_dirs(), &cluster).ok()?.engine);
         let running = engine.clone().or_else(stored).unwrap_or_default();
         let like = self
             .clients
@@ -191,15 +201,19 @@ impl Args {
             .and_then(|like| like.setting(printer, &running));
         // The test libraries start such clusters, and leave the well-known ports to the user's own.
         let is_for_test = self.ephemeral && self.until_stdin_closes;
+        if is_for_test {
+            (options.port_base, options.kafka_ports) = (self.options.port_base, Vec::new());
+        }
         Ok(LaunchRequest {
             client_links: self.clients.client_links,
             direct_clients: false,
             containers: self.clients.containers()?,
             engine,
-            cluster: self.cluster.named().name,
-            nodes: self.options.nodes,
+            cluster,
+            kafka_ports: options.kafka_ports.clone(),
+            nodes: options.nodes,
             home: self.home()?,
-            ports: self.options.ports(if is_for_test {
+            ports: options.ports(if is_for_test {
                 PlanPolicy::Random
             } else {
                 PlanPolicy::Default
@@ -214,7 +228,7 @@ impl Args {
             } else {
                 LinkMode::Relayed
             },
-            settings: self.options.settings(&running, like)?,
+            settings: options.settings(&running, like)?,
             wait: self.wait,
             timeout: self.timeout.unwrap_or_else(|| running.ready_within()),
         })
@@ -240,38 +254,78 @@ impl Args {
 }
 
 /// Runs the supervisor in this process until the cluster is stopped.
-fn foreground(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
+fn foreground(
+    printer: &Printer,
+    args: &Args,
+    request: &LaunchRequest,
+    project: &Arc<Project>,
+) -> CommandResult {
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     let spawner = Spawner::own()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
-    let events_to = printer.clone();
-    let listen = move |events| watch(events_to, events);
-    let closed = args.until_stdin_closes.then(stdin_closed);
-    let gone = async {
-        match closed {
-            Some(closed) => drop(closed.await),
-            None => std::future::pending().await,
-        }
+    let (stop, (failed, failure)) = (CancellationToken::new(), std::sync::mpsc::sync_channel(1));
+    let setup = ForegroundSetup {
+        printer: printer.clone(),
+        project: Arc::clone(project),
+        stop: stop.clone(),
+        failed,
     };
-    match supervise(&user_dirs(), spawner, request, listen, gone) {
+    if args.until_stdin_closes {
+        cancel_at_end_of_stdin(stop.clone());
+    }
+    let exit = supervise(
+        &user_dirs(),
+        spawner,
+        request,
+        |events| watch(setup, events),
+        stop.cancelled_owned(),
+    );
+    match exit {
+        Ok(SupervisorExit::Asked) if let Ok(failure) = failure.try_recv() => Err(failure),
         Ok(SupervisorExit::Asked | SupervisorExit::Interrupted) => Ok(Outcome::printed()),
         Ok(SupervisorExit::Killed) => Ok(Outcome::printed().with_exit(Exit::Interrupted)),
         Ok(SupervisorExit::Failed(error)) => Err(error.into()),
-        Err(StartError::Running(..)) => block_on(attach(printer, args, request)),
+        Err(StartError::Running(..)) => block_on(attach(printer, args, request, project)),
         Err(error) => Err(error.with_advice(&request.cluster).into()),
     }
 }
 
 /// Reads on a thread of its own, because the runtime would wait for the read when it shuts down.
-fn stdin_closed() -> oneshot::Receiver<std::io::Result<u64>> {
-    let (sender, closed) = oneshot::channel();
-    std::thread::spawn(|| sender.send(std::io::copy(&mut std::io::stdin(), &mut std::io::sink())));
-    closed
+fn cancel_at_end_of_stdin(stop: CancellationToken) {
+    std::thread::spawn(move || {
+        let _cancel = stop.drop_guard();
+        std::io::copy(&mut std::io::stdin(), &mut std::io::sink())
+    });
+}
+
+/// Sets up the project's topics beside a supervisor that runs in this process.
+#[derive(Clone)]
+struct ForegroundSetup {
+    printer: Printer,
+    project: Arc<Project>,
+    stop: CancellationToken,
+    failed: SyncSender<Failure>,
+}
+
+impl ForegroundSetup {
+    /// Prints the READY line, or stops the cluster. Runs on a thread of its own, so that Ctrl-C need not wait for it.
+    fn start(self, status: ClusterStatus) {
+        std::thread::spawn(
+            move || match block_on(ReadyCluster::set_up(status, &self.project)) {
+                // The error is ignored: a closed stdout must not stop the cluster.
+                Ok(ready) => drop(print_ready(&self.printer, ready)),
+                Err(failure) => {
+                    drop(self.failed.send(failure));
+                    self.stop.cancel();
+                }
+            },
+        );
+    }
 }
 
 /// Shows events on stderr. Prints the READY line on stdout when the cluster is ready.
-async fn watch(printer: Printer, mut events: broadcast::Receiver<ClusterEvent>) {
-    let mut progress = StartProgress::new(&printer);
+async fn watch(setup: ForegroundSetup, mut events: broadcast::Receiver<ClusterEvent>) {
+    let mut progress = StartProgress::new(&setup.printer);
     loop {
         let event = tokio::select! {
             event = events.recv() => event,
@@ -280,9 +334,8 @@ async fn watch(printer: Printer, mut events: broadcast::Receiver<ClusterEvent>) 
         match event {
             Ok(event) => {
                 progress.on(&event);
-                if let ClusterEvent::Ready { status } = &event {
-                    // The error is ignored: a closed stdout must not stop the cluster.
-                    drop(print_ready(&printer, status));
+                if let ClusterEvent::Ready { status } = event {
+                    setup.clone().start(*status);
                 }
             }
             Err(broadcast::error::RecvError::Lagged(_)) => {}
@@ -291,28 +344,31 @@ async fn watch(printer: Printer, mut events: broadcast::Receiver<ClusterEvent>) 
     }
 }
 
-fn print_ready(printer: &Printer, status: &ClusterStatus) -> Result<(), Failure> {
+fn print_ready(printer: &Printer, ready: ReadyCluster) -> Result<(), Failure> {
+    ready.warn(printer);
+    let (line, outcome) = (ready_line(&ready.status), ready.announce(printer));
     match printer.format {
-        Format::Text => printer.line(ready_line(status)),
-        Format::Json => {
-            let outcome = Outcome::new(render::to_json(status));
-            Printer::raw(&render::envelope(&printer.command, &outcome))
-        }
+        Format::Text => printer.line(line),
+        Format::Json => Printer::raw(&render::envelope(&printer.command, &outcome)),
     }
 }
 
 /// Runs the supervisor in another process and returns when the cluster is ready.
-async fn detached(printer: &Printer, args: &Args, request: &LaunchRequest) -> CommandResult {
-    let launched = start(request).await?;
-    match ready(printer, launched).await {
-        Ok((launched, status)) => {
+async fn detached(
+    printer: &Printer,
+    args: &Args,
+    request: &LaunchRequest,
+    project: &Project,
+) -> CommandResult {
+    match with_project(printer, request, project).await {
+        Ok((launched, ready)) => {
             detach(launched).await?;
-            Ok(reached(&status))
+            Ok(ready.announce(printer))
         }
-        Err(error) if error.code == ControlErrorCode::AlreadyRunning => {
-            attach(printer, args, request).await
+        Err(failure) if failure.code == ControlErrorCode::AlreadyRunning.as_str() => {
+            attach(printer, args, request, project).await
         }
-        Err(error) => Err(error.into()),
+        Err(failure) => Err(failure),
     }
 }
 

@@ -31,14 +31,6 @@ pub fn counted(count: u64, noun: &str) -> String {
     }
 }
 
-/// The entry of `names` most similar to `name`. `None` if no Jaro similarity exceeds 0.7, clap's threshold.
-pub fn similar<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let names = names.map(|other| (strsim::jaro(name, other), other));
-    let similar = names.filter(|(similarity, _)| *similarity > 0.7);
-    let best = similar.max_by(|(one, _), (other, _)| one.total_cmp(other));
-    best.map(|(_, name)| name)
-}
-
 /// Converts `data` to a JSON value. Panics if it cannot be serialized.
 pub fn to_json<T: Serialize>(data: &T) -> Value {
     serde_json::to_value(data).expect("plain data has a JSON form")
@@ -152,6 +144,7 @@ fn text_of(failure: &Failure, style: Style) -> String {
 mod tests {
     use super::super::outcome::Exit;
     use super::*;
+    use crate::model::similar;
 
     fn failure() -> Failure {
         Failure::new(

@@ -32,6 +32,7 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
             .iter()
             .map(|address| format!("from containers {address}")),
     );
+    parts.extend(status.page_url().map(|url| format!("browser page {url}")));
     parts.push(nodes(status, style));
     let faults = status.faults.iter().map(|fault| {
         let ends = ends(&status.cluster, fault);

@@ -20,6 +20,7 @@ fn push(queue: &mut PartitionQueue) {
     let record = NewRecord {
         key: None,
         value: Some(b"v"),
+        ..NewRecord::default()
     };
     queue.push(record, Instant::now(), 1 << 20).unwrap();
 }

@@ -148,7 +148,6 @@ struct ConnectionTimers {
     write_since: Option<Instant>,
     ending_since: Option<Instant>,
     active: Instant,
-    opened: Instant,
 }
 
 impl<'a, S: FrameHandler> Connection<'a, S> {
@@ -177,7 +176,6 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
                 write_since: None,
                 ending_since: None,
                 active: now,
-                opened: now,
             },
         }
     }
@@ -361,7 +359,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         let (timers, limits) = (&self.timers, &self.shared.limits);
         let is_quiet = self.in_flight.is_empty();
         let has_memory = !matches!(self.memory, MemoryRequest::Waiting(_));
-        let first = timers.opened + limits.first_frame_deadline;
+        let first = |since| (since + limits.first_frame_deadline, "no valid request");
         let frame = |since| (since + limits.frame_deadline, "a frame was incomplete");
         let write = |since| (since + limits.write_deadline, "responses were not read");
         let drain = |since| (since + limits.drain, "requests did not finish");
@@ -372,7 +370,10 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         let is_scarce = self.memory_held_by_client().any(MemoryPermit::is_scarce);
         [
             is_scarce.then_some(stall),
-            (!self.has_valid_request).then_some((first, "no valid request")),
+            timers
+                .frame_since
+                .filter(|_| !self.has_valid_request)
+                .map(first),
             timers
                 .frame_since
                 .filter(|_| is_quiet && has_memory)

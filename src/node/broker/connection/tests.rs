@@ -319,8 +319,10 @@ async fn a_connection_is_closed_if_its_first_request_is_not_complete_in_time() {
     let mut silent = bench.connect().await;
     let mut halfway = bench.connect().await;
     halfway.write_all(&framed(b"e-half")[..5]).await.unwrap();
-    assert!(is_closed(&mut silent).await);
     assert!(is_closed(&mut halfway).await);
+    // The silent connection is older, and is still served.
+    silent.write_all(&framed(&[ECHO; 8])).await.unwrap();
+    silent.read_u32().await.unwrap();
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ pub fn corrupt_append(
     (requested, batch)
 }
 
-/// Returns the error with which a leader wrongly rejects `batch` when a deliberate test bug is enabled. These bugs are
+/// Returns the error with which a leader wrongly rejects `batch` when a planted bug is enabled. These bugs are
 /// `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`. Returns `None` if none applies.
 pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
     if planted(Bug::UnknownIdAfterRestart)
@@ -62,7 +62,7 @@ pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError>
     }
 }
 
-/// Returns a copy of `batch` if the deliberate bug `plain-batch-stored-twice` is enabled and selects this batch. The
+/// Returns a copy of `batch` if the planted bug `plain-batch-stored-twice` is enabled and selects this batch. The
 /// caller appends the copy as a duplicate. Idempotent batches are never selected.
 pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
     let is_due = planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && is_due(batch);
@@ -116,7 +116,7 @@ pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
     }
 }
 
-/// Whether the deliberate bug `out-of-range-once` rejects this fetch. The bug rejects one fetch per process: the first
+/// Whether the planted bug `out-of-range-once` rejects this fetch. The bug rejects one fetch per process: the first
 /// that has `max_bytes` above 1 and is served by a follower.
 pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
     static HAS_REJECTED: AtomicBool = AtomicBool::new(false);

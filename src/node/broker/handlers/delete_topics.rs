@@ -1,5 +1,6 @@
 //! DeleteTopics (20): by name, and by id since version 6 (KIP-516).
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_protocol::ResponseError;
@@ -34,6 +35,14 @@ pub async fn handle(
     request: &DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let requested = requested(version, request);
+    if !cx.cluster.spec().settings.can_delete_topics() {
+        let error = ApiError::new(
+            ResponseError::TopicDeletionDisabled,
+            "delete.topic.enable is false",
+        );
+        let answers = vec![Err(error); requested.len()];
+        return respond(version, requested, answers);
+    }
     let (began, timeout) = (Instant::now(), bounded_timeout(request.timeout_ms));
     // With old metadata, a name may be unknown or stand for a deleted topic.
     if !cx.cluster.confirm_metadata_within(timeout).await {
@@ -135,17 +144,22 @@ fn respond(
     topics: Vec<RequestedTopic>,
     answers: Vec<Result<TopicId, ApiError>>,
 ) -> DeleteTopicsResponse {
-    let results = topics.into_iter().zip(answers).map(|(topic, answer)| {
-        let result = DeletableTopicResult::default()
-            .with_name(topic.name)
-            .with_topic_id(topic.id);
-        match answer {
-            Ok(id) => result.with_topic_id(id.0),
-            Err(error) => result
-                .with_error_code(error.code.code())
-                .with_error_message((version >= MESSAGES).then(|| text(error.message))),
-        }
-    });
+    let mut answered = BTreeSet::new();
+    let results = topics
+        .into_iter()
+        .zip(answers)
+        .filter(|(topic, _)| answered.insert(topic.clone()))
+        .map(|(topic, answer)| {
+            let result = DeletableTopicResult::default()
+                .with_name(topic.name)
+                .with_topic_id(topic.id);
+            match answer {
+                Ok(id) => result.with_topic_id(id.0),
+                Err(error) => result
+                    .with_error_code(error.code.code())
+                    .with_error_message((version >= MESSAGES).then(|| text(error.message))),
+            }
+        });
     DeleteTopicsResponse::default().with_responses(results.collect())
 }
 

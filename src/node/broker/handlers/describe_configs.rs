@@ -165,7 +165,7 @@ impl RequestedParts {
                 .with_value(Some(text(value.value)))
                 .with_source(value.source.code())
         });
-        self.typed(key.kind, key.documentation)
+        self.typed(key.kind, &key.description())
             .with_name(text(key.name))
             .with_value(Some(text(effective.value)))
             .with_config_source(effective.source.code())

@@ -113,6 +113,7 @@ pub fn spec(settings: Settings) -> NodeSpec {
         node: NodeId(1),
         parent_pid: None,
         advertised_port: None,
+        all_ports: Vec::new(),
         ports: NodePorts {
             kafka: 9092,
             raft: 9093,

@@ -6,7 +6,6 @@
 //! decreases, or if one epoch has two leaders (KIP-320).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -33,8 +32,8 @@ const TOPIC_OPERATIONS: i16 = 8;
 /// The first version in which a topic name may be null.
 const NULL_NAMES: i16 = 12;
 
-/// The results for topics that had to be created, by name.
-type Created = BTreeMap<String, Result<Arc<TopicImage>, ResponseError>>;
+/// The error to report for each topic that had to be created. As in Kafka, the first response never has the topic.
+type Created = BTreeMap<String, ResponseError>;
 
 /// Handles Metadata: returns the brokers and topics that this node knows. First auto-creates missing topics, if that is
 /// allowed. A topic that is still missing gets an error code.
@@ -79,7 +78,7 @@ async fn create(cx: &HandlerContext, names: BTreeSet<String>) -> Created {
     for name in names {
         match check_new_name(&image, &name) {
             Ok(()) => wanted.push(name),
-            Err(error) => drop(created.insert(name, Err(error.code))),
+            Err(error) => drop(created.insert(name, error.code)),
         }
     }
     let topics = wanted.iter().map(|name| with_defaults(name)).collect();
@@ -88,9 +87,12 @@ async fn create(cx: &HandlerContext, names: BTreeSet<String>) -> Created {
         .cluster
         .create_topics(topics, wait, CreateMode::Create)
         .await;
-    let answers = answers
-        .into_iter()
-        .map(|answer| answer.map_err(|error| retriable(&error)));
+    let answers = answers.into_iter().map(|answer| {
+        answer.map_or_else(
+            |error| retriable(&error),
+            |_| ResponseError::UnknownTopicOrPartition,
+        )
+    });
     created.extend(wanted.into_iter().zip(answers));
     created
 }
@@ -182,8 +184,8 @@ impl TopicResponseBuilder<'_> {
     fn by_name(&self, name: &TopicName, created: &Created) -> MetadataResponseTopic {
         let image = &self.view.image;
         match (image.topic(name), created.get(name.as_str())) {
-            (Some(topic), _) | (None, Some(Ok(topic))) => self.found(topic),
-            (None, Some(Err(error))) => self.error(*error).with_name(Some(name.clone())),
+            (Some(topic), None) => self.found(topic),
+            (_, Some(error)) => self.error(*error).with_name(Some(name.clone())),
             (None, None) => {
                 let error = match valid_name(name) {
                     Ok(()) => ResponseError::UnknownTopicOrPartition,
@@ -274,8 +276,8 @@ mod tests {
         fixture.topic("a", 3);
         fixture.topic("__consumer_offsets", 1);
         let created = Created::from([
-            ("late".to_owned(), Err(ResponseError::LeaderNotAvailable)),
-            ("new".to_owned(), Ok(Arc::clone(&fixture.image.topics["a"]))),
+            ("late".to_owned(), ResponseError::LeaderNotAvailable),
+            ("new".to_owned(), ResponseError::UnknownTopicOrPartition),
         ]);
         let names = asks(&["a", "nope", "a/b", "late", "new"])
             .with_include_cluster_authorized_operations(true)

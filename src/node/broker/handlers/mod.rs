@@ -4,6 +4,7 @@
 //! tests. The rest calls the cluster and waits. Responses are built for the version of the request,
 //! because the encoder rejects a field that a version lacks.
 
+pub mod acls;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod api_versions;

@@ -16,6 +16,8 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::{check_group_with_members, check_member, checked_instance, code, text};
+use crate::model::Settings;
+use crate::model::defaults::MAX_GROUP_MEMBERS;
 use crate::node::consumer_groups::coordinators::CoordinatorLookup;
 use crate::node::consumer_groups::group::{
     AssignmentProtocol, CommitIdentity, GroupResponse, JoinAccepted, JoinRefused, JoinRequest,
@@ -32,9 +34,10 @@ const BATCHED_LEAVE: i16 = 3;
 const NAME: usize = 255;
 
 #[derive(Debug, Clone, Copy)]
-pub struct ClientIdentity<'a> {
-    pub id: &'a str,
-    pub host: &'a str,
+pub struct JoinContext<'a> {
+    pub client_id: &'a str,
+    pub client_host: &'a str,
+    pub settings: &'a Settings,
 }
 
 /// Responds to JoinGroup: adds the client to a consumer group, or lets it rejoin. If this needs a rebalance, returns at
@@ -42,11 +45,11 @@ pub struct ClientIdentity<'a> {
 pub async fn join<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,
-    client: ClientIdentity<'_>,
+    context: JoinContext<'_>,
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
     let member_id = request.member_id.to_string();
-    match try_join(shard, version, client, request).await {
+    match try_join(shard, version, context, request).await {
         Ok(Ok(joined)) => {
             let members = joined.members.into_iter().map(joined_member);
             JoinGroupResponse::default()
@@ -73,12 +76,12 @@ fn join_error(version: i16, refused: JoinRefused) -> JoinGroupResponse {
 async fn try_join<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,
-    client: ClientIdentity<'_>,
+    context: JoinContext<'_>,
     request: JoinGroupRequest,
 ) -> Result<Result<JoinAccepted, JoinRefused>, ResponseError> {
     check_group_with_members(&request.group_id)?;
     let group = request.group_id.to_string();
-    let join = read_join(version, client, request)?;
+    let join = read_join(version, context, request)?;
     let wait = join.rebalance_timeout.max(limits::NEW_MEMBER_JOIN) + limits::RESPONSE_SLACK;
     let shard = shard?;
     let response = shard.submit(wait, |coordinator, request, effects| {
@@ -95,11 +98,11 @@ async fn try_join<L: StateLog>(
 /// [`JoinRequest::request`].
 fn read_join(
     version: i16,
-    client: ClientIdentity<'_>,
+    context: JoinContext<'_>,
     request: JoinGroupRequest,
 ) -> Result<JoinRequest, ResponseError> {
     let session_timeout = millis(request.session_timeout_ms)
-        .filter(|session| (limits::MIN_SESSION..=limits::MAX_SESSION).contains(session))
+        .filter(|session| context.settings.session_timeouts().contains(session))
         .ok_or(ResponseError::InvalidSessionTimeout)?;
     // JoinGroup version 0 has no rebalance timeout, so the decoder sets -1. The session timeout
     // replaces it.
@@ -110,7 +113,7 @@ fn read_join(
     let instance = checked_instance(request.group_instance_id.as_ref())?;
     // A new member's id begins with its instance id or client id, so that people can recognize the
     // member.
-    let prefix = instance.as_deref().unwrap_or(client.id);
+    let prefix = instance.as_deref().unwrap_or(context.client_id);
     let prefix = truncated(prefix, limits::CLIENT_ID_IN_MEMBER);
     Ok(JoinRequest {
         request: RequestId(0),
@@ -118,12 +121,13 @@ fn read_join(
         member_id: request.member_id.to_string(),
         new_id: format!("{prefix}-{}", Uuid::new_v4()),
         instance,
-        client_id: truncated(client.id, limits::MEMBER_ID).to_owned(),
-        client_host: client.host.to_owned(),
+        client_id: truncated(context.client_id, limits::MEMBER_ID).to_owned(),
+        client_host: context.client_host.to_owned(),
         session_timeout,
         rebalance_timeout,
         protocol_type: checked_name(&request.protocol_type)?,
         protocols: read_protocols(request.protocols)?,
+        group_max_size: context.settings.group_max_size(),
     })
 }
 
@@ -312,7 +316,7 @@ fn read_leaving(
     } else {
         vec![MemberIdentity::default().with_member_id(request.member_id)]
     };
-    if members.len() > limits::MEMBERS {
+    if members.len() > MAX_GROUP_MEMBERS {
         return Err(ResponseError::InvalidRequest);
     }
     let read = |member: MemberIdentity| {

@@ -23,7 +23,7 @@ use super::coordinators::{CoordinatorLookup, GroupCoordinators};
 use super::limits;
 use crate::node::partition::Partition;
 use crate::node::planted_bugs;
-use membership::ClientIdentity;
+use membership::JoinContext;
 
 #[derive(Debug, Clone, Copy)]
 enum MetadataState {
@@ -111,12 +111,13 @@ impl GroupCoordinators {
             RequestKind::JoinGroup(it) => {
                 // As Java writes an address without a name.
                 let host = &format!("/{host}");
-                let client = ClientIdentity {
-                    id: client_id,
-                    host,
+                let context = JoinContext {
+                    client_id,
+                    client_host: host,
+                    settings: &self.hosted.cluster.spec().settings,
                 };
                 let shard = shard(&it.group_id);
-                membership::join(shard, version, client, it).await.into()
+                membership::join(shard, version, context, it).await.into()
             }
             RequestKind::SyncGroup(it) => membership::sync(shard(&it.group_id), it).await.into(),
             RequestKind::Heartbeat(it) => {

@@ -35,6 +35,7 @@ pub struct JoinRequest {
     pub protocol_type: String,
     /// Offered strategies, the preferred one first.
     pub protocols: Vec<AssignmentProtocol>,
+    pub group_max_size: usize,
 }
 
 impl ConsumerGroup {
@@ -78,7 +79,7 @@ impl ConsumerGroup {
         let replaced = replaced.filter(|id| self.members.contains_key(*id));
         let is_known = replaced.is_some() || self.pending.contains_key(&join.member_id);
         let size = self.members.len() + self.pending.len();
-        if !is_known && (size >= limits::MEMBERS || planted_bugs::is_group_full(size)) {
+        if !is_known && (size >= join.group_max_size || planted_bugs::is_group_full(size)) {
             return Err(ResponseError::GroupMaxSizeReached);
         }
         let others = self

@@ -73,6 +73,7 @@ impl Plan {
             node,
             parent_pid: None,
             advertised_port: None,
+            all_ports: Vec::new(),
             ports: NodePorts {
                 kafka: 1,
                 raft: self.ports[&node].port,

@@ -142,7 +142,7 @@ impl Compaction {
         };
         let found = log.dirty(newest, stable);
         let oldest = log.compacted_upto().0;
-        let is_dirty = configs.is_compacted() && found.log_end > oldest;
+        let is_dirty = configs.runs_compaction() && found.log_end > oldest;
         let dirty_for = age(&mut self.dirty, is_dirty.then_some(oldest), now);
         let unsealed = found.unsealed.map(|(offset, _)| offset);
         let unsealed_for = age(&mut self.unsealed, unsealed, now);
@@ -150,7 +150,7 @@ impl Compaction {
         // A plan also seals a segment, so without this condition each plan would soon cause the next.
         let is_worth_a_pass = found.all_dirty_bytes() >= log.segment_bytes(configs.segment_bytes())
             || dirty_for >= configs.segment_ms();
-        if configs.is_compacted()
+        if configs.runs_compaction()
             && found.upto > plan.upto
             && (dirty_for >= max_lag || is_worth_a_pass && is_dirty_enough(&found, configs))
         {
@@ -162,7 +162,7 @@ impl Compaction {
             ));
         }
         let is_large = |(_, bytes)| bytes >= configs.segment_bytes();
-        let max_age = if configs.is_compacted() {
+        let max_age = if configs.runs_compaction() {
             configs.segment_ms().min(max_lag)
         } else {
             configs.segment_ms()

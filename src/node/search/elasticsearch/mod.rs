@@ -6,6 +6,7 @@
 
 mod aggregations;
 mod api_request;
+mod browse;
 mod cat;
 mod document;
 mod error;
@@ -88,6 +89,14 @@ fn router(api: SearchApi) -> Router {
     let health = route(READ, |api, request| health::health(api, request).boxed());
     let topic = route(READ, |api, request| mapping::topic(api, request).boxed());
     let cluster = route(READ, |api, request| page::cluster(api, request).boxed());
+    let page_data = Router::new()
+        .route("/_ui/cluster", cluster)
+        .route("/_ui/records", get(browse::records))
+        .route("/_ui/groups", get(browse::groups))
+        .route_layer(axum::middleware::map_response_with_state(
+            api.clone(),
+            page::allow_other_nodes,
+        ));
     Router::new()
         .route(
             "/",
@@ -108,7 +117,7 @@ fn router(api: SearchApi) -> Router {
         .route("/_cluster/health/{topic}", health)
         .route("/_ui", get(page::page))
         .route("/_ui/", get(page::page))
-        .route("/_ui/cluster", cluster)
+        .merge(page_data)
         .route("/{topic}", topic)
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)

@@ -1,12 +1,13 @@
-//! `/_ui`: a web page for searching and for the state of the cluster, and the data for this page.
+//! `/_ui`: a web page for browsing and searching topics and for the state of the cluster, and the data for this page.
 //!
-//! The page is part of the binary. It loads nothing from other hosts and connects only to the node
-//! that served it. It inserts the content of records as text, never as HTML.
+//! The page is part of the binary. It loads nothing from other hosts and connects only to the nodes
+//! of its cluster. It inserts the content of records as text, never as HTML.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::http::{HeaderName, header};
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderName, header};
 use axum::response::{Html, IntoResponse, Response};
 use serde_json::{Value, json};
 
@@ -21,27 +22,30 @@ use crate::node::search::{IndexStats, is_searchable};
 
 const HTML: &str = include_str!("ui/page.html");
 const CSS: &str = include_str!("ui/page.css");
-const SCRIPT: &str = include_str!("ui/page.js");
+const SCRIPT: &str = concat!(include_str!("ui/page.js"), include_str!("ui/browse.js"));
 
 /// The content security policy: only the page's own script and styles run, and the page connects
-/// only to this port.
-fn policy(nonce: &str) -> String {
+/// only to the nodes of this cluster.
+fn policy(nonce: &str, origins: &str) -> String {
     format!(
         "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; \
-         connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
+         connect-src 'self' {origins}; img-src data:; base-uri 'none'; form-action 'none'; \
          frame-ancestors 'none'"
     )
 }
 
 /// The HTML page of the web UI.
-pub async fn page() -> Response {
+pub async fn page(State(api): State<SearchApi>) -> Response {
     let nonce = format!("{:032x}", rand::random::<u128>());
     let html = HTML
         .replace("{{nonce}}", &nonce)
         .replace("{{css}}", CSS)
         .replace("{{script}}", SCRIPT);
     let headers: [(HeaderName, String); 4] = [
-        (header::CONTENT_SECURITY_POLICY, policy(&nonce)),
+        (
+            header::CONTENT_SECURITY_POLICY,
+            policy(&nonce, &origins(&api).join(" ")),
+        ),
         (header::X_CONTENT_TYPE_OPTIONS, String::from("nosniff")),
         (header::REFERRER_POLICY, String::from("no-referrer")),
         (header::CACHE_CONTROL, String::from("no-store")),
@@ -85,8 +89,33 @@ pub async fn cluster(api: &SearchApi, request: &ApiRequest) -> Reply {
         "controller": node.metadata.leader,
         "term": node.metadata.term,
         "nodes": nodes(cluster),
+        "origins": origins(api),
         "topics": image.topics.values().map(topic).collect::<Value>(),
     })))
+}
+
+/// Lets the page of another node of this cluster read `response` (CORS), so that a page outlives its node.
+pub async fn allow_other_nodes(
+    State(api): State<SearchApi>,
+    headers: HeaderMap,
+    mut response: Response,
+) -> Response {
+    let is_node = |origin: &str| origins(&api).contains(&origin.replace("localhost", "127.0.0.1"));
+    if let Some(origin) = headers.get(header::ORIGIN)
+        && origin.to_str().is_ok_and(is_node)
+    {
+        response
+            .headers_mut()
+            .insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+    }
+    response
+}
+
+fn origins(api: &SearchApi) -> Vec<String> {
+    let nodes = api.search.cluster.spec().all_ports.iter();
+    nodes
+        .filter_map(|ports| Some(format!("http://127.0.0.1:{}", ports.search?)))
+        .collect()
 }
 
 fn partition(

@@ -8,11 +8,17 @@ use kafka_protocol::messages::InitProducerIdRequest;
 use super::{check_id, without_fenced, write};
 use crate::node::coordinator::StateLog;
 use crate::node::transactions::coordinators::{CoordinatorLookup, TransactionCoordinators};
-use crate::node::transactions::limits;
 use crate::node::transactions::transaction::{Initialization, Producer, TransactionResponse};
 
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED: i16 = 4;
+
+#[derive(Debug, Clone, Copy)]
+pub struct InitContext {
+    /// An unused producer id.
+    pub new_id: i64,
+    pub max_timeout: Duration,
+}
 
 impl TransactionCoordinators {
     /// Handles InitProducerId for a transactional producer (KIP-98): returns the producer id and epoch that it must use
@@ -21,7 +27,22 @@ impl TransactionCoordinators {
         let id = request.transactional_id.as_ref();
         let shard = self.hosted.coordinator_for(id.map_or("", |id| id));
         let new_id = self.hosted.cluster.allocate_producer_id().await?;
-        init(shard, version, request, new_id).await
+        let max_timeout = self
+            .hosted
+            .cluster
+            .spec()
+            .settings
+            .max_transaction_timeout();
+        init(
+            shard,
+            version,
+            request,
+            InitContext {
+                new_id,
+                max_timeout,
+            },
+        )
+        .await
     }
 }
 
@@ -34,12 +55,15 @@ pub async fn init<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,
     request: &InitProducerIdRequest,
-    new_id: i64,
+    InitContext {
+        new_id,
+        max_timeout,
+    }: InitContext,
 ) -> TransactionResponse {
     let id = request.transactional_id.as_ref().map_or("", |id| id);
     check_id(id)?;
     let timeout = u64::try_from(request.transaction_timeout_ms).map(Duration::from_millis);
-    if !timeout.is_ok_and(|timeout| !timeout.is_zero() && timeout <= limits::MAX_TIMEOUT) {
+    if !timeout.is_ok_and(|timeout| !timeout.is_zero() && timeout <= max_timeout) {
         return Err(ResponseError::InvalidTransactionTimeout);
     }
     let known = Producer {

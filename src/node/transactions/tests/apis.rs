@@ -95,11 +95,16 @@ fn image() -> MetadataImage {
     image
 }
 
+const INIT: init::InitContext = init::InitContext {
+    new_id: 9,
+    max_timeout: crate::model::defaults::MAX_TRANSACTION_TIMEOUT,
+};
+
 async fn session(shard: &Shard) -> Producer {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(id("t")))
         .with_transaction_timeout_ms(TIMEOUT_MS);
-    init::init(lookup(shard), 5, &request, 9).await.unwrap()
+    init::init(lookup(shard), 5, &request, INIT).await.unwrap()
 }
 
 fn partitions(producer: Producer, indexes: &[i32]) -> AddPartitionsToTxnTransaction {
@@ -257,7 +262,7 @@ async fn invalid_transaction_requests_get_kafkas_error_codes() {
         ("t", -1, 50),
         ("t", 900_001, 50),
     ] {
-        let refused = init::init(lookup(&shard), 5, &request(name, timeout), 1).await;
+        let refused = init::init(lookup(&shard), 5, &request(name, timeout), INIT).await;
         assert_eq!(refused.unwrap_err().code(), code, "{timeout}");
     }
     let unknown = Producer { id: 1, epoch: 0 };

@@ -217,6 +217,7 @@ impl FedTopic<'_> {
         let record = NewRecord {
             key: Some(key.as_bytes()),
             value: Some(value.as_bytes()),
+            ..NewRecord::default()
         };
         self.producer
             .push(self.partition(number), record, Instant::now())

@@ -25,7 +25,7 @@ use super::rule::Side;
 use super::topics::{TopicReader, run_command};
 use super::{Recording, VerdictOptions};
 use crate::client::admin::NewTopic;
-use crate::client::bootstrap;
+use crate::client::{ErrorCode, bootstrap};
 use crate::model::ClusterSpec;
 use crate::scenarios::ScenarioError;
 use crate::scenarios::checker::Conclusion;
@@ -425,7 +425,11 @@ async fn create_topics(
             replication_factor: Some(reader.brokers.len().min(3) as u16),
             configs: Vec::new(),
         };
-        controller.create_topic(topic).await?;
+        match controller.create_topic(topic).await {
+            // The project file has declared it.
+            Err(error) if error.code() == Some(ErrorCode::TOPIC_EXISTS) => continue,
+            created => created?,
+        };
         bootstrap::wait_for_topic(&reader.brokers, name).await;
     }
     Ok(())

@@ -69,6 +69,28 @@ impl TrafficRecorder {
     }
 
     /// Returns a copy of the client traffic recorded so far, stamped with the current time.
+    /// Discards all events. The clients stay, because open connections refer to them by number. For the same reason,
+    /// a recording that has reached its size limit stays incomplete.
+    pub fn clear(&mut self) {
+        let mut old = std::mem::take(&mut self.traffic);
+        for client in &mut old.clients {
+            client.groups.clear();
+        }
+        self.bytes = old
+            .full_at
+            .map_or(old.clients.len() * EVENT_BYTES, |_| self.bytes);
+        self.traffic = Traffic {
+            started_ms: old.started_ms,
+            open_connections: old.open_connections,
+            unread_connections: old.unread_connections,
+            full_at: old.full_at,
+            clients: old.clients,
+            ..Traffic::default()
+        };
+        self.fetched.clear();
+        self.committed.clear();
+    }
+
     pub fn snapshot(&self) -> Traffic {
         Traffic {
             now: self.now(),

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::cli::commands::logs::Line;
 use crate::cli::output::render::progress::describe;
 use crate::cli::output::render::{Style, Tone};
+use crate::client::admin::GroupDescription;
 use crate::model::{NodeId, NodeStatus};
 use crate::supervisor::{ClusterEvent, ClusterStatus, ControlError, NodeState, NodeView};
 
@@ -115,6 +116,7 @@ pub enum Message {
     Sample(StatusSample),
     Usage(BTreeMap<NodeId, ProcessUsage>),
     Log(Vec<Line>),
+    Groups(Vec<GroupDescription>),
     CommandEnded {
         at: String,
         command: LastCommand,
@@ -137,6 +139,7 @@ pub struct Model {
     pub ownership: Ownership,
     pub connection: ClusterConnection,
     pub rows: Vec<Row>,
+    pub groups: Vec<GroupDescription>,
     /// For each node, the number of connected peers and of all peers.
     pub links: BTreeMap<NodeId, (usize, usize)>,
     pub usage: BTreeMap<NodeId, ProcessUsage>,
@@ -164,6 +167,7 @@ impl Model {
             ownership,
             connection: ClusterConnection::Connecting,
             rows: Vec::new(),
+            groups: Vec::new(),
             links: BTreeMap::new(),
             usage: BTreeMap::new(),
             acks: AckChart::default(),
@@ -218,6 +222,7 @@ impl Model {
             Message::Event { at, event } => self.on_event(at, &event),
             Message::Sample(sample) => self.on_sample(sample),
             Message::Usage(usage) => put(&mut self.usage, usage),
+            Message::Groups(groups) => put(&mut self.groups, groups),
             Message::Log(lines) => self.log.add(lines),
             Message::CommandEnded { at, command } => self.on_command_ended(at, command),
             Message::Scenario(scenario) => put(&mut self.scenario, scenario),

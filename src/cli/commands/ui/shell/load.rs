@@ -90,7 +90,7 @@ async fn produce(mut producer: Producer) {
         tokio::select! {
             biased;
             _ = ticks.tick() => {
-                let record = NewRecord { key: None, value: Some(&VALUE) };
+                let record = NewRecord { key: None, value: Some(&VALUE), ..NewRecord::default() };
                 // If the producer is full, the record is dropped.
                 let _number = producer.push(0, record, Instant::now());
             }

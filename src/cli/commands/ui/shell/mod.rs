@@ -4,6 +4,7 @@
 //! ```text
 //!  control socket ─ status_feed ─┐
 //!  nodes' HTTP ──── sampler ─────┤
+//!  coordinators ─── groups ──────┤
 //!  log files ────── tail ────────┼─▶ one bounded channel ─▶ model ─▶ screen, after a change
 //!  commands ─────── commands ────┤                            ▲
 //!  load ─────────── load ────────┘          keys, signals ────┘
@@ -11,6 +12,7 @@
 //! All tasks belong to one set and end with the dashboard. A panic in a task ends the dashboard.
 
 mod commands;
+mod groups;
 mod load;
 mod sampler;
 mod status_feed;
@@ -107,6 +109,7 @@ impl Shell {
         let mut tasks = JoinSet::new();
         tasks.spawn(status_feed::run(name.clone(), ownership, outbox.clone()));
         tasks.spawn(sampler::run(seen.clone(), outbox.clone()));
+        tasks.spawn(groups::run(seen.clone(), outbox.clone()));
         tasks.spawn(tail::run(seen, outbox.clone()));
         Self {
             model: Model::new(name.to_string(), ownership),

@@ -30,7 +30,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Borders, Paragraph};
 
 use super::model::Model;
-use crate::cli::output::render::Tone;
+use crate::cli::output::render::{Tone, counted};
 use crate::supervisor::escape;
 
 /// Determines how a [`Tone`] is drawn. Without color, tones differ only by bold and dim text.
@@ -102,9 +102,38 @@ fn panes(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     .areas(middle);
     nodes::draw(model, theme, frame, nodes);
     partitions::draw(model, theme, frame, left);
-    events(model, theme, frame, right);
+    let rest = groups(model, theme, frame, right);
+    events(model, theme, frame, rest);
     acks::draw(model, theme, frame, acks);
     logs::draw(model, theme, frame, log);
+}
+
+/// Draws the consumer groups, the largest lag first, in at most half of `area`. Returns the rest of it.
+fn groups(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) -> Rect {
+    let mut groups: Vec<_> = model.groups.iter().collect();
+    if groups.is_empty() {
+        return area;
+    }
+    groups.sort_by_key(|group| std::cmp::Reverse(group.lag));
+    let height = (groups.len() + 1).min(area.height.div_ceil(2).into());
+    let [top, rest] =
+        Layout::vertical([Constraint::Length(height as u16), Constraint::Fill(1)]).areas(area);
+    let lines: Vec<_> = groups
+        .iter()
+        .map(|group| {
+            let lag = group
+                .lag
+                .map_or_else(|| "?".to_owned(), |lag| lag.to_string());
+            let members = counted(group.members.len() as u64, "member");
+            Line::from(vec![
+                Span::raw(format!("lag {lag:<6} {} ", safe(&group.name))),
+                theme.span(Tone::Quiet, members),
+            ])
+        })
+        .collect();
+    let title = Line::from(bold(format!(" groups ({}) ", groups.len())));
+    frame.render_widget(Paragraph::new(lines).block(pane(theme, title)), top);
+    rest
 }
 
 /// Draws the events, newest last, and the running scenario.

@@ -3,7 +3,7 @@
 //! Each error says which value would be valid. The response is sent when every partition has a
 //! leader that all live nodes know, so that the client can use the topic at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -212,15 +212,21 @@ fn respond(
     request: &CreateTopicsRequest,
     answers: Vec<Result<Arc<TopicImage>, ApiError>>,
 ) -> CreateTopicsResponse {
-    let topics = request.topics.iter().zip(answers).map(|(topic, answer)| {
-        let result = CreatableTopicResult::default().with_name(topic.name.clone());
-        match answer {
-            Ok(topic) => created(view, version, &topic, result),
-            Err(error) => result
-                .with_error_code(error.code.code())
-                .with_error_message(Some(text(error.message))),
-        }
-    });
+    let mut answered = BTreeSet::new();
+    let topics = request
+        .topics
+        .iter()
+        .zip(answers)
+        .filter(|(topic, _)| answered.insert(&topic.name))
+        .map(|(topic, answer)| {
+            let result = CreatableTopicResult::default().with_name(topic.name.clone());
+            match answer {
+                Ok(topic) => created(view, version, &topic, result),
+                Err(error) => result
+                    .with_error_code(error.code.code())
+                    .with_error_message(Some(text(error.message))),
+            }
+        });
     CreateTopicsResponse::default().with_topics(topics.collect())
 }
 

@@ -11,12 +11,13 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
-use crate::node::consumer_groups::api::membership::{self, ClientIdentity};
+use crate::node::consumer_groups::api::membership::{self, JoinContext};
 use crate::node::consumer_groups::limits;
 
-const CLIENT: ClientIdentity<'_> = ClientIdentity {
-    id: "tester",
-    host: "/127.0.0.1",
+const CLIENT: JoinContext<'_> = JoinContext {
+    settings: &crate::model::Settings::DEFAULTS,
+    client_id: "tester",
+    client_host: "/127.0.0.1",
 };
 
 fn join_request() -> JoinGroupRequest {
@@ -196,9 +197,9 @@ async fn join_group_rejects_invalid_ids_session_timeouts_and_protocol_lists() {
 #[tokio::test]
 async fn join_group_with_a_long_non_ascii_client_id_keeps_the_member_id_within_its_size_limit() {
     let stage = Stage::leading();
-    let client = ClientIdentity {
-        id: &"ü".repeat(1000),
-        host: "/127.0.0.1",
+    let client = JoinContext {
+        client_id: &"ü".repeat(1000),
+        ..CLIENT
     };
     let response = membership::join(shard(&stage), 3, client, join_request()).await;
     assert_eq!(response.error_code, 0);

@@ -178,6 +178,7 @@ impl Bench {
             session_timeout: Duration::from_secs(10),
             rebalance_timeout: Duration::from_mins(1),
             protocol_type: "consumer".into(),
+            group_max_size: crate::model::defaults::MAX_GROUP_MEMBERS,
             protocols: vec![AssignmentProtocol {
                 name: "range".into(),
                 metadata,
@@ -411,6 +412,7 @@ fn join_group_fails_if_the_member_metadata_of_all_groups_would_exceed_the_size_l
         session_timeout: Duration::from_secs(10),
         rebalance_timeout: Duration::from_mins(1),
         protocol_type: "consumer".into(),
+        group_max_size: crate::model::defaults::MAX_GROUP_MEMBERS,
         protocols: vec![AssignmentProtocol {
             name: "range".into(),
             metadata: Bytes::from(vec![0; bytes]),

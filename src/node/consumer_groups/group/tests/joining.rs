@@ -1,6 +1,7 @@
 //! Tests of JoinGroup and the join phase.
 
 use super::*;
+use crate::model::defaults::MAX_GROUP_MEMBERS;
 use crate::node::consumer_groups::limits;
 
 #[test]
@@ -253,7 +254,7 @@ fn a_repeated_join_group_request_replaces_the_pending_request() {
 #[test]
 fn joining_a_full_group_fails_with_group_max_size_reached() {
     let mut bench = Bench::new();
-    for number in 0..limits::MEMBERS {
+    for number in 0..MAX_GROUP_MEMBERS {
         let id_only = JoinRequest {
             version: 4,
             ..newcomer(&format!("m{number}"))

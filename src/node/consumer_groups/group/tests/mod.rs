@@ -37,6 +37,7 @@ pub fn member(id: &str) -> JoinRequest {
         session_timeout: SESSION,
         rebalance_timeout: REBALANCE,
         protocol_type: "consumer".into(),
+        group_max_size: crate::model::defaults::MAX_GROUP_MEMBERS,
         protocols: offers(&["range"]),
     }
 }

@@ -126,6 +126,7 @@ impl Stage {
             session_timeout,
             rebalance_timeout: Duration::from_mins(1),
             protocol_type: "consumer".into(),
+            group_max_size: crate::model::defaults::MAX_GROUP_MEMBERS,
             protocols: vec![AssignmentProtocol {
                 name: "range".into(),
                 metadata: Bytes::from_static(b"\x00\x00\x00\x00\x00\x01\x00\x01t"),

@@ -4,7 +4,7 @@ const $ = (id) => document.getElementById(id);
 // The node puts these characters around matches. Records are unlikely to contain them.
 const OPEN = "\ue000", CLOSE = "\ue001";
 const REFRESH_MS = 1000, BARS = 60;
-const state = { from: 0, asked: 0, topics: "", gone: false, ready: false, uptime: 0 };
+const state = { from: 0, asked: 0, topics: "", gone: false, ready: false, uptime: 0, origins: [], origin: "" };
 
 function make(tag, attributes, ...children) {
   const element = document.createElement(tag);
@@ -45,11 +45,25 @@ async function fetchJson(path, options) {
   return body;
 }
 
+// Asks the node that last answered. After a failure, the next request goes to another node.
+async function fetchFromCluster(path) {
+  const origin = state.origin;
+  try {
+    return await fetchJson(origin + path, { signal: AbortSignal.timeout(4000) });
+  } catch (error) {
+    if (!error.answered && state.origin === origin) {
+      state.origin = state.origins[state.origins.indexOf(origin) + 1] || "";
+    }
+    throw error;
+  }
+}
+
 // ---- the cluster ----
 
 async function refresh() {
   try {
-    const cluster = await fetchJson("/_ui/cluster", { signal: AbortSignal.timeout(4000) });
+    const cluster = await fetchFromCluster("/_ui/cluster");
+    state.origins = cluster.origins;
     state.gone = false;
     showCluster(cluster);
   } catch (error) {
@@ -75,7 +89,7 @@ function named() {
 function showGone() {
   $("state").textContent = "no answer";
   banner(`This page’s node does not answer: it was stopped, killed or paused, or the cluster is down. `
-    + `Another node’s search port shows the same page; “chronik-dev status${named()}” shows the details. Retrying every second.`);
+    + `“chronik-dev status${named()}” shows the details. Trying the other nodes.`);
   for (const node of $("nodes").children) {
     node.className = "node away";
     const [shape, , word] = node.children;
@@ -164,20 +178,19 @@ function showTopics(cluster) {
     ? document.activeElement.parentElement.dataset.topic : undefined;
   $("topics").replaceChildren(...own.map((topic) => topicCard(topic, first ? topic.searchable : open.has(topic.name))));
   if (focused) for (const at of $("topics").children) if (at.dataset.topic === focused) at.firstElementChild.focus();
-  const none = searchable.length === 0;
-  $("no-topics").hidden = !none;
-  $("no-topics").textContent = none
-    ? "No topic is searchable yet: chronik-dev topic create NAME --config searchable.enabled=true" : "";
+  $("no-topics").hidden = own.length > 0;
+  $("no-topics").textContent = `No topics yet: chronik-dev topic create NAME${named()}`;
+  offerTopics(own);
 }
 
 function topicCard(topic, isOpen) {
   const known = topic.partitions.every((one) => typeof one.records === "number");
   const records = topic.partitions.reduce((sum, one) => sum + (one.records || 0), 0);
   const count = known ? counted(records, "record") : `${records > 0 ? `at least ${records.toLocaleString("en")}` : "?"} records`;
-  const tag = topic.searchable ? count : "not searchable";
+  const tag = topic.searchable ? count : counted(topic.partitions.length, "partition");
   const head = ["#", "leader", "in sync", "end", ...(topic.searchable ? ["lag"] : [])];
   const details = make("details", { class: "topic", open: isOpen },
-    make("summary", null, make("h3", null, topic.name), make("span", { class: "tag" }, tag)),
+    make("summary", null, make("h3", null, make("a", { href: `#browse=${topic.name}` }, topic.name)), make("span", { class: "tag" }, tag)),
     make("table", null,
       make("thead", null, make("tr", null, ...head.map((name) =>
         make("th", { scope: "col", class: name === "end" || name === "lag" ? "number" : "" }, name)))),
@@ -268,7 +281,7 @@ function showHits(answer, what) {
 function nothing(total) {
   const query = $("query").value.trim();
   return make("li", { class: "empty" }, make("strong", null, total > 0 ? "No more records" : "Nothing found"),
-    query ? "No committed record matches this query." : "No searchable topic has records yet.");
+    query ? "No committed record matches this query." : "No topic with searchable.enabled=true has records yet.");
 }
 
 function time(ms) {
@@ -395,8 +408,5 @@ $("previous").addEventListener("click", () => again(Math.max(0, state.from - Num
 $("next").addEventListener("click", () => again(state.from + Number($("size").value)));
 document.addEventListener("keydown", (event) => {
   const typing = /^(INPUT|SELECT|TEXTAREA)$/.test(document.activeElement.tagName);
-  if (event.key === "/" && !typing) { event.preventDefault(); $("query").focus(); }
+  if (event.key === "/" && !typing) { event.preventDefault(); showSearch(); $("query").focus(); }
 });
-recall();
-refresh();
-search();

@@ -84,8 +84,12 @@ async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<()> 
     let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, route.kafka_port)).await?;
     client.set_nodelay(true)?;
     node.set_nodelay(true)?;
-    let mut first = [0];
-    timeout(FIRST_FRAME_DEADLINE, client.peek(&mut first)).await??;
+    let (mut first, mut unasked) = ([0], [0]);
+    tokio::select! {
+        peeked = client.peek(&mut first) => peeked?,
+        // The node has exited, or has closed the idle connection.
+        closed = node.peek(&mut unasked) => return closed.map(drop),
+    };
     if first == [TLS_HANDSHAKE] {
         route.note_unread();
         return copy_bidirectional(client, &mut node).await.map(drop);

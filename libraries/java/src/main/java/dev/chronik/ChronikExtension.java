@@ -1,11 +1,14 @@
 package dev.chronik;
 
+import org.junit.jupiter.api.TestInstance.Lifecycle;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ParameterContext;
+import org.junit.jupiter.api.extension.TestInstanceFactoryContext;
+import org.junit.jupiter.api.extension.TestInstancePreConstructCallback;
 import org.junit.jupiter.api.extension.support.TypeBasedParameterResolver;
 
 /**
@@ -16,10 +19,19 @@ import org.junit.jupiter.api.extension.support.TypeBasedParameterResolver;
  * instance field, each test gets a fresh one.
  */
 public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
-        implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
+        implements TestInstancePreConstructCallback, BeforeAllCallback, BeforeEachCallback,
+                AfterEachCallback, AfterAllCallback {
     private static final String PROPERTY = "spring.kafka.bootstrap-servers";
 
-    private record RunningCluster(Cluster cluster, String previousProperty) {}
+    private record RunningCluster(Cluster cluster, String previousProperty)
+            implements ExtensionContext.Store.CloseableResource {
+        /** JUnit calls this if the test instance cannot be created, because it then skips {@code afterAll}. */
+        @Override
+        public void close() {
+            System.getProperties().compute(PROPERTY, (key, value) -> previousProperty);
+            cluster.close();
+        }
+    }
 
     private final String[] flags;
 
@@ -30,6 +42,14 @@ public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
     /** Takes the flags of {@link Cluster#start}. */
     public ChronikExtension(String... flags) {
         this.flags = flags.clone();
+    }
+
+    /** With one instance for all tests, Spring creates its context before {@code beforeAll}. */
+    @Override
+    public void preConstructTestInstance(TestInstanceFactoryContext factory, ExtensionContext context) {
+        if (context.getTestInstanceLifecycle().orElse(null) == Lifecycle.PER_CLASS) {
+            startIfAbsent(context);
+        }
     }
 
     @Override
@@ -70,8 +90,7 @@ public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
         // `remove` ignores enclosing contexts, so a test does not stop the cluster of its class.
         RunningCluster running = store(context).remove(this, RunningCluster.class);
         if (running != null) {
-            System.getProperties().compute(PROPERTY, (key, value) -> running.previousProperty());
-            running.cluster().close();
+            running.close();
         }
     }
 

@@ -112,6 +112,11 @@ public final class Cluster implements AutoCloseable {
         command("heal");
     }
 
+    /** Ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again. */
+    public void reset() {
+        command("reset");
+    }
+
     /** Checks the traffic so far, with the flags of {@code chronik-dev verdict}. Returns a failed verdict, too. */
     public Verdict verdict(String... flags) {
         JsonNode envelope = run(List.of("verdict"), flags);

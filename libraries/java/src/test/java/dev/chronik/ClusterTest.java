@@ -11,6 +11,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.RegisterExtension;
 
@@ -36,6 +37,25 @@ class ClusterTest {
         assertTrue(verdict.passed(), verdict.text());
         assertEquals(2, verdict.data().at("/clients/0/acked").asInt());
         assertFalse(cluster.verdict("--expect", "orders -> invoices", "--settle", "1s").passed());
+    }
+
+    @Nested
+    @TestInstance(TestInstance.Lifecycle.PER_CLASS)
+    @ExtendWith(ChronikExtension.class)
+    class WithOneInstance {
+        final String atConstruction = System.getProperty(PROPERTY);
+
+        @Test
+        void theClusterStartsBeforeTheInstanceIsCreated(Cluster cluster) {
+            assertEquals(cluster.bootstrapServers(), atConstruction);
+        }
+
+        @Test
+        void resetDeletesTheTopics(Cluster cluster) {
+            cluster.command("topic", "create", "orders");
+            cluster.reset();
+            assertEquals(0, cluster.command("topic", "list").size());
+        }
     }
 
     @Test

@@ -1,20 +1,18 @@
 //! `topic`: creates, lists, describes, changes and deletes topics.
 
-use std::collections::BTreeMap;
+mod show;
 
 use clap::builder::NonEmptyStringValueParser;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
-use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::{Table, similar};
-use crate::client::admin::{
-    Admin, ClusterView, ConfigEntry, ConfigSource, NewTopic, OffsetSpec, PartitionView, TopicView,
-};
+use crate::client::admin::{Admin, ConfigEntry, NewTopic};
 use crate::client::{CallError, ErrorCode, bootstrap};
-use crate::model::{NodeId, defaults};
+use crate::model::configs::check_topic_config;
+use crate::model::{TopicId, defaults, similar};
 
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
@@ -30,7 +28,7 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Create a topic
+    /// Create topics
     Create(CreateArgs),
     /// List all topics
     #[command(alias = "ls")]
@@ -43,6 +41,9 @@ enum Action {
     Describe(TopicArg),
     /// Change the number of partitions or the settings of a topic
     Alter(AlterArgs),
+    /// Delete all records of a topic, and keep the topic and its offsets
+    #[command(visible_alias = "empty", aliases = ["purge", "trim"], after_help = "Example:\n  chronik-dev topic truncate orders", after_long_help = "Exit codes:\n  0  emptied\n  2  usage error\n  5  no such topic, or the broker returned an error or did not answer\n  6  no such cluster, or not running\n\nExample:\n  chronik-dev topic truncate orders")]
+    Truncate(TopicArg),
     /// Delete a topic and its records
     #[command(
         after_help = "Example:\n  chronik-dev topic delete orders",
@@ -57,17 +58,20 @@ enum Action {
     after_long_help = "Exit codes:\n  0  created\n  2  usage error\n  5  the topic exists, or the broker returned an error or did not answer\n  6  no such cluster, or not running\n\nExample:\n  chronik-dev topic create orders --partitions 3 --config retention.ms=3600000"
 )]
 struct CreateArgs {
-    /// Topic name
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
-    name: String,
+    /// Topic names
+    #[arg(value_name = "NAME", required = true, value_parser = NonEmptyStringValueParser::new())]
+    names: Vec<String>,
+    /// Leave a topic that exists as it is, instead of failing
+    #[arg(long)]
+    if_not_exists: bool,
     /// Number of partitions [default: set by the cluster]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     partitions: Option<u32>,
     /// Replicas of each partition [default: set by the cluster]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
     /// Topic setting; can be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
     #[command(flatten)]
     target: TargetArgs,
@@ -133,40 +137,117 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         match &args.action {
             Action::Create(args) => create(printer, args).await,
-            Action::List(args) => list(printer, args).await,
-            Action::Describe(args) => describe(printer, args).await,
+            Action::List(args) => show::list(printer, args).await,
+            Action::Describe(args) => show::describe(printer, args).await,
             Action::Alter(args) => alter(printer, args).await,
+            Action::Truncate(args) => truncate(printer, args).await,
             Action::Delete(args) => delete(printer, args).await,
         }
     })
 }
 
+/// Tries all topics, and then fails with the first error.
 async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
     let target = args.target.resolve(printer).await?;
     let admin = controller(&target).await?;
-    let topic = NewTopic {
-        name: args.name.clone(),
-        partitions: args.partitions,
-        replication_factor: args.replication_factor,
-        configs: args.config.clone(),
-    };
-    let doing = format!("create topic {:?}", args.name);
+    let (mut topics, mut failures) = (Vec::new(), Vec::new());
+    for name in &args.names {
+        let topic = NewTopic {
+            name: name.clone(),
+            partitions: args.partitions,
+            replication_factor: args.replication_factor,
+            configs: args.config.clone(),
+        };
+        match create_one(&target, &admin, topic).await {
+            Ok(id) => {
+                printer.say(format!("created topic {name}"));
+                topics.push(
+                    json!({ "name": name, "id": id.map(|id| id.to_string()), "created": true }),
+                );
+            }
+            Err(error) if args.if_not_exists && error.code() == Some(ErrorCode::TOPIC_EXISTS) => {
+                printer.say(format!("topic {name} exists"));
+                topics.push(json!({ "name": name, "id": null, "created": false }));
+            }
+            Err(error) => failures.push(target.refused(&format!("create topic {name:?}"), &error)),
+        }
+    }
+    if let Some(failure) = failures
+        .into_iter()
+        .reduce(|first, later| first.fact(later.message))
+    {
+        return Err(failure);
+    }
+    let outcome =
+        Outcome::new(json!({ "name": topics[0]["name"], "id": topics[0]["id"], "topics": topics }));
+    Ok(outcome.with_warnings(
+        config_notes(&args.config, &target)
+            .chain(never_searched(args, &target))
+            .collect(),
+    ))
+}
+
+async fn create_one(
+    target: &Target,
+    admin: &Admin,
+    topic: NewTopic,
+) -> Result<Option<TopicId>, CallError> {
     let id = match admin.create_topic(topic.clone()).await {
         Err(error) if !target.has_ready_topics && lacks_defaults(&topic, &error) => {
             admin
-                .create_topic(with_our_defaults(topic, &admin).await)
-                .await
+                .create_topic(with_our_defaults(topic.clone(), admin).await)
+                .await?
         }
-        created => created,
+        created => created?,
     };
-    let id = id.map_err(|error| target.refused(&doing, &error))?;
     if !target.has_ready_topics {
-        bootstrap::wait_for_topic(&target.brokers, &args.name).await;
+        bootstrap::wait_for_topic(&target.brokers, &topic.name).await;
     }
-    printer.say(format!("created topic {}", args.name));
-    let id = id.map(|id| id.to_string());
-    let outcome = Outcome::new(json!({ "name": args.name, "id": id }));
-    Ok(outcome.with_warnings(never_searched(args, &target).into_iter().collect()))
+    Ok(id)
+}
+
+fn config_notes(configs: &[(String, String)], target: &Target) -> impl Iterator<Item = String> {
+    configs
+        .iter()
+        .filter(|_| target.has_own_settings)
+        .filter_map(|(name, value)| check_topic_config(name, value).ok()?.note(name))
+}
+
+async fn truncate(printer: &Printer, args: &TopicArg) -> CommandResult {
+    let (target, name) = (args.target.resolve_named(printer).await?, &args.name);
+    target
+        .suggest_topic(name, target.require_topic(name).await)
+        .await?;
+    let is_allowed = target
+        .admin(&format!("empty topic {name:?}"), async |admin| {
+            for (partition, range) in admin.ranges(name, None).await? {
+                match admin
+                    .leader(name, partition)
+                    .await?
+                    .delete_records(name, partition, range.end)
+                    .await
+                {
+                    Err(error) if error.code() == Some(ErrorCode::POLICY_VIOLATION) => {
+                        return Ok(false);
+                    }
+                    result => result?,
+                }
+            }
+            Ok(true)
+        })
+        .await?;
+    if !is_allowed {
+        return Err(Failure::new(
+            Exit::Precondition,
+            "REFUSED",
+            format!("the cleanup policy of topic {name:?} does not allow deleting records"),
+        )
+        .hint(target.command(&format!(
+            "topic alter {name} --config cleanup.policy=compact,delete"
+        ))));
+    }
+    printer.say(format!("emptied topic {name}"));
+    Ok(Outcome::new(json!({ "name": name })))
 }
 
 /// Whether a broker has rejected a number that was left out. According to KIP-464, it should have used its
@@ -204,7 +285,8 @@ async fn alter(printer: &Printer, args: &AlterArgs) -> CommandResult {
     let altered = change(&target, &admin, args).await;
     target.suggest_topic(&args.name, altered).await?;
     printer.say(format!("changed topic {}", args.name));
-    Ok(Outcome::new(json!({ "name": args.name })))
+    Ok(Outcome::new(json!({ "name": args.name }))
+        .with_warnings(config_notes(&args.changes.config, &target).collect()))
 }
 
 /// Changes the settings first, because this step can be repeated if the second one fails.
@@ -265,173 +347,6 @@ async fn controller(target: &Target) -> Result<Admin, Failure> {
 async fn any(target: &Target) -> Result<Admin, Failure> {
     let found = bootstrap::any(&target.brokers, TIMEOUT).await;
     Ok(found.map_err(|error| target.unreachable(&error))?.0)
-}
-
-async fn list(printer: &Printer, args: &List) -> CommandResult {
-    let target = args.target.resolve(printer).await?;
-    let view = any(&target).await?.metadata(None).await;
-    let view = view.map_err(|error| target.refused("list the topics", &error))?;
-    if view.topics.is_empty() {
-        let create = target.command("topic create NAME");
-        printer.say(format!("no topics; {create} creates one"));
-    }
-    let data: Vec<Value> = view.topics.iter().map(summary).collect();
-    Ok(Outcome::new(Value::Array(data)).with_text(list_text(&view.topics)))
-}
-
-fn replicas(topic: &TopicView) -> usize {
-    let counts = topic
-        .partitions
-        .iter()
-        .map(|partition| partition.replicas.len());
-    counts.max().unwrap_or(0)
-}
-
-fn summary(topic: &TopicView) -> Value {
-    json!({
-        "name": topic.name,
-        "id": topic.id.map(|id| id.to_string()),
-        "partitions": topic.partitions.len(),
-        "replication_factor": replicas(topic),
-        "internal": topic.internal,
-    })
-}
-
-fn list_text(topics: &[TopicView]) -> String {
-    if topics.is_empty() {
-        return String::new();
-    }
-    let mut table = Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", ""]);
-    for topic in topics {
-        let internal = if topic.internal { "internal" } else { "" };
-        table.add_row([
-            topic.name.clone(),
-            topic.partitions.len().to_string(),
-            replicas(topic).to_string(),
-            internal.to_owned(),
-        ]);
-    }
-    table.text()
-}
-
-async fn describe(printer: &Printer, args: &TopicArg) -> CommandResult {
-    let target = args.target.resolve(printer).await?;
-    let admin = any(&target).await?;
-    let refused = |error: CallError| target.refused("describe the topic", &error);
-    let view = admin.metadata(Some(&[&args.name])).await.map_err(refused)?;
-    let topic = view.topic(&args.name);
-    let topic = topic.filter(|topic| topic.error.is_none());
-    let topic = topic.ok_or_else(|| target.no_topic(&args.name));
-    let topic = target.suggest_topic(&args.name, topic).await?;
-    let configs = admin.topic_configs(&args.name).await.map_err(refused)?;
-    let extents = extents(&view, topic).await;
-    let data = described(topic, &extents, &configs);
-    Ok(Outcome::new(data).with_text(described_text(topic, &extents, &configs)))
-}
-
-/// The earliest and the latest offset of each partition whose leader answered.
-type OffsetRanges = BTreeMap<u32, (i64, i64)>;
-
-async fn extents(view: &ClusterView, topic: &TopicView) -> OffsetRanges {
-    let mut leaders: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
-    for partition in &topic.partitions {
-        if let Some(leader) = partition.leader {
-            leaders.entry(leader).or_default().push(partition.index);
-        }
-    }
-    let mut found = OffsetRanges::new();
-    for (leader, partitions) in leaders {
-        let Some(addr) = view.addr(leader) else {
-            continue;
-        };
-        // If the leader does not answer, the offsets of its partitions are shown as unknown.
-        let Ok(admin) = Admin::connect(addr, TIMEOUT).await else {
-            continue;
-        };
-        for partition in partitions {
-            if let Ok(extent) = extent(&admin, &topic.name, partition).await {
-                found.insert(partition, extent);
-            }
-        }
-    }
-    found
-}
-
-async fn extent(admin: &Admin, topic: &str, partition: u32) -> Result<(i64, i64), CallError> {
-    let first = admin
-        .list_offset(topic, partition, OffsetSpec::Earliest)
-        .await?;
-    let next = admin
-        .list_offset(topic, partition, OffsetSpec::Latest)
-        .await?;
-    Ok((first, next))
-}
-
-fn described(topic: &TopicView, extents: &OffsetRanges, configs: &[ConfigEntry]) -> Value {
-    let partition = |partition: &PartitionView| {
-        let extent = extents.get(&partition.index);
-        json!({
-            "partition": partition.index,
-            "leader": partition.leader,
-            "epoch": partition.epoch,
-            "replicas": partition.replicas,
-            "isr": partition.isr,
-            "log_start": extent.map(|extent| extent.0),
-            "log_end": extent.map(|extent| extent.1),
-            "error": partition.error.map(|error| error.to_string()),
-        })
-    };
-    let config = |config: &ConfigEntry| json!({ "name": config.name, "value": config.value, "source": source(config.source) });
-    let mut data = summary(topic);
-    data["partitions"] = topic.partitions.iter().map(partition).collect();
-    data["configs"] = configs.iter().map(config).collect();
-    data
-}
-
-fn source(source: ConfigSource) -> &'static str {
-    match source {
-        ConfigSource::Topic => "topic",
-        ConfigSource::Broker => "broker",
-        ConfigSource::Default => "default",
-        ConfigSource::Other(_) => "other",
-    }
-}
-
-fn described_text(topic: &TopicView, extents: &OffsetRanges, configs: &[ConfigEntry]) -> String {
-    let mut table = Table::new(&["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "OFFSETS"]);
-    for partition in &topic.partitions {
-        let extent = extents.get(&partition.index);
-        let trouble = partition.error.map(|error| error.to_string());
-        let leader = partition.leader.map(|leader| leader.to_string());
-        table.add_row([
-            partition.index.to_string(),
-            leader.or(trouble).unwrap_or_else(|| "none".to_owned()),
-            partition.epoch.to_string(),
-            ids(&partition.replicas),
-            ids(&partition.isr),
-            extent.map_or_else(
-                || "unknown".to_owned(),
-                |(first, next)| format!("{first}..{next}"),
-            ),
-        ]);
-    }
-    let id = topic
-        .id
-        .map_or_else(String::new, |id| format!(" (id {id})"));
-    let mut lines = vec![format!("{}{id}", topic.name), table.text()];
-    let set = configs
-        .iter()
-        .filter(|config| config.source == ConfigSource::Topic);
-    for config in set {
-        let value = config.value.as_deref().unwrap_or("(hidden)");
-        lines.push(format!("{}={value}", config.name));
-    }
-    lines.join("\n")
-}
-
-fn ids(nodes: &[NodeId]) -> String {
-    let nodes: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
-    nodes.join(",")
 }
 
 #[cfg(test)]

@@ -1,0 +1,265 @@
+//! `group`: lists, describes, resets and deletes consumer groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::json;
+
+use crate::cli::context::runtime::block_on;
+use crate::cli::context::target::{Target, TargetArgs};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::Table;
+use crate::cli::output::render::{counted, to_json};
+use crate::client::CallError;
+use crate::client::admin::{ClusterAdmin, GroupDescription, OffsetSpec};
+use crate::supervisor::escape;
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  ok
+  2  usage error
+  5  no such group or topic, the group has members, or the broker returned an error
+  6  no such cluster, or not running";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  chronik-dev group describe billing", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group describe billing"))]
+pub struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List all groups with their lag
+    #[command(alias = "ls")]
+    #[command(after_help = "Example:\n  chronik-dev group list", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group list"))]
+    List(TargetArgs),
+    /// Show a group's members, offsets and lag
+    #[command(after_help = "Example:\n  chronik-dev group describe billing", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group describe billing"))]
+    Describe(GroupArg),
+    /// Move the committed offsets of a group that has no members
+    #[command(alias = "seek")]
+    #[command(after_help = "Example:\n  chronik-dev group reset billing --to start", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group reset billing --to start"))]
+    Reset(ResetArgs),
+    /// Delete a group that has no members, with its offsets
+    #[command(after_help = "Example:\n  chronik-dev group delete billing", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group delete billing"))]
+    Delete(GroupArg),
+}
+
+#[derive(Debug, clap::Args)]
+struct GroupArg {
+    /// Group id
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    name: String,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct ResetArgs {
+    /// start, end, an offset, or @MS for a time in ms since 1970
+    #[arg(long, value_name = "WHERE", value_parser = destination)]
+    to: Destination,
+    /// Only these topics [default: those with a committed offset]
+    #[arg(long, alias = "topics", value_name = "NAME", value_delimiter = ',')]
+    topic: Vec<String>,
+    #[command(flatten)]
+    group: GroupArg,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Destination {
+    /// The nearest offset that the log has.
+    Offset(i64),
+    Time(i64),
+}
+
+fn destination(text: &str) -> Result<Destination, &'static str> {
+    let number = |digits: &str| {
+        digits
+            .parse()
+            .ok()
+            .filter(|number| *number >= 0)
+            .ok_or("expected start, end, an offset, or @MS")
+    };
+    match (text, text.strip_prefix('@')) {
+        ("start" | "earliest" | "beginning", _) => Ok(Destination::Offset(0)),
+        ("end" | "latest", _) => Ok(Destination::Offset(i64::MAX)),
+        (_, Some(time)) => number(time).map(Destination::Time),
+        (_, None) => number(text).map(Destination::Offset),
+    }
+}
+
+/// Lists, describes, resets or deletes consumer groups. Fails if no broker answers, if the group does not exist, or
+/// if a group that is to be changed has members.
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    block_on(async {
+        match &args.action {
+            Action::List(target) => list(printer, &target.resolve(printer).await?).await,
+            Action::Describe(group) => {
+                describe(&group.target.resolve(printer).await?, &group.name).await
+            }
+            Action::Reset(args) => {
+                reset(&args.group.target.resolve_named(printer).await?, args).await
+            }
+            Action::Delete(group) => delete(printer, group).await,
+        }
+    })
+}
+
+async fn list(printer: &Printer, target: &Target) -> CommandResult {
+    let groups = target
+        .admin("list the groups", ClusterAdmin::groups)
+        .await?;
+    let outcome = Outcome::new(to_json(&groups));
+    if groups.is_empty() {
+        printer.say("no groups");
+        return Ok(outcome);
+    }
+    let mut table = Table::new(&["GROUP", "STATE", "MEMBERS", "LAG"]);
+    for group in groups {
+        table.add_row([
+            escape(&group.name),
+            group.state,
+            group.members.len().to_string(),
+            number(group.lag),
+        ]);
+    }
+    Ok(outcome.with_text(table.text()))
+}
+
+async fn describe(target: &Target, name: &str) -> CommandResult {
+    let group = find(target, name)
+        .await?
+        .ok_or_else(|| no_group(target, name))?;
+    let mut partitions = Table::new(&[
+        "TOPIC",
+        "PARTITION",
+        "COMMITTED",
+        "LOG END",
+        "LAG",
+        "MEMBER",
+    ]);
+    for row in &group.partitions {
+        partitions.add_row([
+            escape(&row.topic),
+            row.partition.to_string(),
+            number(row.committed),
+            number(row.log_end),
+            number(row.lag),
+            escape(row.member.as_deref().unwrap_or("-")),
+        ]);
+    }
+    let mut members = Table::new(&["MEMBER", "CLIENT", "HOST"]);
+    for member in &group.members {
+        members.add_row([&member.id, &member.client_id, &member.host].map(|text| escape(text)));
+    }
+    let size = counted(group.members.len() as u64, "member");
+    let mut parts = vec![format!(
+        "{}: {}, {size}, lag {}",
+        escape(name),
+        group.state,
+        number(group.lag)
+    )];
+    parts.extend((!group.partitions.is_empty()).then(|| partitions.text()));
+    parts.extend((!group.members.is_empty()).then(|| members.text()));
+    Ok(Outcome::new(to_json(&group)).with_text(parts.join("\n\n")))
+}
+
+async fn reset(target: &Target, args: &ResetArgs) -> CommandResult {
+    let name = &args.group.name;
+    let group = find_without_members(target, name).await?;
+    let mut topics: BTreeSet<String> = args.topic.iter().cloned().collect();
+    if topics.is_empty() {
+        let group = group.ok_or_else(|| no_group(target, name))?;
+        topics.extend(group.partitions.into_iter().map(|row| row.topic));
+    }
+    if topics.is_empty() {
+        return Err(
+            Failure::usage(format!("group {name:?} has no committed offsets"))
+                .hint("name its topics with --topic"),
+        );
+    }
+    for topic in &topics {
+        target
+            .suggest_topic(topic, target.require_topic(topic).await)
+            .await?;
+    }
+    for topic in &topics {
+        target
+            .admin("commit the offsets", async |admin| {
+                admin
+                    .commit(name, topic, &offsets(admin, topic, args.to).await?)
+                    .await
+            })
+            .await?;
+    }
+    describe(target, name).await
+}
+
+async fn offsets(
+    admin: &ClusterAdmin,
+    topic: &str,
+    to: Destination,
+) -> Result<BTreeMap<u32, i64>, CallError> {
+    let mut offsets = BTreeMap::new();
+    for (partition, range) in admin.ranges(topic, None).await? {
+        let offset = match to {
+            Destination::Offset(offset) => offset.max(range.start).min(range.end),
+            Destination::Time(ms) => admin.offset(topic, partition, OffsetSpec::Time(ms)).await?,
+        };
+        offsets.insert(partition, if offset < 0 { range.end } else { offset });
+    }
+    Ok(offsets)
+}
+
+async fn delete(printer: &Printer, args: &GroupArg) -> CommandResult {
+    let (target, name) = (args.target.resolve_named(printer).await?, &args.name);
+    find_without_members(&target, name)
+        .await?
+        .ok_or_else(|| no_group(&target, name))?;
+    target
+        .admin("delete the group", async |admin| {
+            admin.delete_group(name).await
+        })
+        .await?;
+    printer.say(format!("deleted group {}", escape(name)));
+    Ok(Outcome::new(json!({ "name": name })))
+}
+
+async fn find(target: &Target, name: &str) -> Result<Option<GroupDescription>, Failure> {
+    target
+        .admin("describe the group", async |admin| admin.group(name).await)
+        .await
+}
+
+async fn find_without_members(
+    target: &Target,
+    name: &str,
+) -> Result<Option<GroupDescription>, Failure> {
+    match find(target, name).await? {
+        Some(group) if !group.members.is_empty() => {
+            let members = counted(group.members.len() as u64, "member");
+            Err(Failure::new(
+                Exit::Precondition,
+                "GROUP_NOT_EMPTY",
+                format!("group {name:?} has {members}"),
+            )
+            .hint("stop its consumers; one that was killed stays until its session times out"))
+        }
+        group => Ok(group),
+    }
+}
+
+fn no_group(target: &Target, name: &str) -> Failure {
+    Failure::new(
+        Exit::Precondition,
+        "NO_GROUP",
+        format!("there is no group {name:?}"),
+    )
+    .hint(target.command("group list"))
+}
+
+fn number(value: Option<i64>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}

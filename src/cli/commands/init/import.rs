@@ -1,0 +1,274 @@
+//! Sorts the configuration of Kafka brokers into what is taken over, not needed and not supported.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::client::admin::NewTopic;
+use crate::model::configs::{ConfigEffect, ConfigError, check_setting, check_topic_config};
+use crate::model::defaults;
+use crate::protocol::topic::valid_name;
+
+/// The configs of one broker, by Kafka's names.
+pub type BrokerProperties = BTreeMap<String, String>;
+
+#[derive(Debug, Default)]
+pub struct ImportedSetup {
+    pub nodes: u16,
+    /// The Kafka ports of those nodes that have one on the host.
+    ports: Vec<u16>,
+    settings: BrokerProperties,
+    topics: BTreeMap<String, NewTopic>,
+    pub not_needed: NamesByReason,
+    pub not_supported: NamesByReason,
+    pub warnings: BTreeSet<String>,
+}
+
+#[derive(Debug, Default)]
+pub struct NamesByReason(BTreeMap<String, BTreeSet<String>>);
+
+impl NamesByReason {
+    pub fn add(&mut self, name: &str, reason: &str) {
+        self.0
+            .entry(reason.to_owned())
+            .or_default()
+            .insert(name.to_owned());
+    }
+
+    /// One line for each reason, such as `a, b (reason)`.
+    pub fn lines(&self) -> Vec<String> {
+        self.0
+            .iter()
+            .map(|(reason, names)| {
+                format!("{} ({reason})", Vec::from_iter(names.clone()).join(", "))
+            })
+            .collect()
+    }
+}
+
+/// An entry of `listeners` or `advertised.listeners`.
+struct Listener<'a> {
+    name: &'a str,
+    host: &'a str,
+    port: u16,
+}
+
+impl ImportedSetup {
+    /// Imports the server.properties of one broker. It has no nodes if no key is a setting of Kafka.
+    pub fn of_properties(properties: &BrokerProperties) -> Self {
+        let mut setup = Self::default();
+        if properties.keys().any(|name| is_known(name)) {
+            setup.add_broker(properties, Some);
+            // The other brokers have files of their own.
+            let needed = ["default.replication.factor", "min.insync.replicas"]
+                .into_iter()
+                .filter_map(|name| setup.settings.get(name)?.parse().ok());
+            setup.nodes = needed.fold(1, u16::max);
+        }
+        setup
+    }
+
+    /// Adds a node, its port and its settings. `on_host` maps a port of the broker to the port that is published on
+    /// the host, if any.
+    pub fn add_broker(
+        &mut self,
+        properties: &BrokerProperties,
+        on_host: impl Fn(u16) -> Option<u16>,
+    ) {
+        self.nodes += 1;
+        let port = self.client_port(properties, on_host);
+        self.ports.extend(port.filter(|port| {
+            (1..=u16::MAX - defaults::WILDCARD_PORT_OFFSET).contains(port)
+                && !self.ports.contains(port)
+        }));
+        for (name, value) in properties {
+            let value = value.trim();
+            if self.is_applied(name, check_setting(name, value))
+                && self
+                    .settings
+                    .entry(name.clone())
+                    .or_insert(value.to_owned())
+                    != value
+            {
+                self.warnings.insert(format!(
+                    "the brokers differ in {name}; the first value is taken"
+                ));
+            }
+        }
+    }
+
+    /// Adds a topic with those of its configs that are applied here. An invalid name gives a warning instead.
+    pub fn add_topic(&mut self, mut topic: NewTopic) {
+        if valid_name(&topic.name).is_err() {
+            self.warnings.insert(format!(
+                "{:?} is not the name of a topic; add that topic by hand",
+                topic.name
+            ));
+            return;
+        }
+        topic
+            .configs
+            .retain(|(name, value)| self.is_applied(name, check_topic_config(name, value)));
+        self.topics.insert(topic.name.clone(), topic);
+    }
+
+    /// One line for each thing that the project file has.
+    pub fn taken_over(&self) -> Vec<String> {
+        let topics = self.topics.keys().map(|name| format!("topic {name}"));
+        self.cluster_keys()
+            .chain(
+                self.settings
+                    .iter()
+                    .map(|(name, value)| format!("{name} = {value}")),
+            )
+            .chain(topics)
+            .collect()
+    }
+
+    /// The text of the project file.
+    pub fn to_toml(&self) -> String {
+        let mut lines: Vec<String> = super::TEMPLATE
+            .lines()
+            .take(1)
+            .map(str::to_owned)
+            .chain(self.cluster_keys())
+            .collect();
+        lines.push("\n[settings]".into());
+        lines.extend(self.settings.iter().map(|(name, value)| entry(name, value)));
+        for (name, topic) in &self.topics {
+            let quote = if name.contains('.') { "\"" } else { "" };
+            lines.push(format!("\n[topics.{quote}{name}{quote}]"));
+            lines.extend(
+                topic
+                    .partitions
+                    .map(|count| format!("partitions = {}", count.max(1))),
+            );
+            lines.extend(
+                topic
+                    .replication_factor
+                    .map(|count| format!("replication_factor = {}", count.clamp(1, self.nodes))),
+            );
+            let configs: BTreeMap<_, _> = topic.configs.iter().cloned().collect();
+            lines.extend(
+                configs
+                    .iter()
+                    .map(|(name, value)| format!("config.{}", entry(name, value))),
+            );
+        }
+        lines.join("\n") + "\n"
+    }
+
+    /// A node without a port of its own gets one of those that follow the first.
+    fn cluster_keys(&self) -> impl Iterator<Item = String> {
+        let ports = self.ports.first().map(|first| {
+            let free = (*first..u16::MAX).filter(|port| !self.ports.contains(port));
+            format!(
+                "ports = {:?}",
+                self.ports
+                    .iter()
+                    .copied()
+                    .chain(free)
+                    .take(self.nodes.into())
+                    .collect::<Vec<_>>()
+            )
+        });
+        (self.nodes > 0)
+            .then(|| format!("nodes = {}", self.nodes))
+            .into_iter()
+            .chain(ports)
+    }
+
+    fn is_applied(&mut self, name: &str, checked: Result<ConfigEffect, ConfigError>) -> bool {
+        match checked {
+            Ok(ConfigEffect::Ignored(reason)) => self.not_needed.add(name, reason),
+            Ok(effect) => {
+                self.warnings.extend(effect.note(name));
+                return true;
+            }
+            Err(ConfigError::Unsupported { reason, .. }) => self.not_supported.add(name, reason),
+            Err(ConfigError::Unknown { .. }) => {
+                self.not_needed.add(name, "not a setting of Apache Kafka");
+            }
+            Err(error) => self.not_supported.add(name, &error.to_string()),
+        }
+        false
+    }
+
+    /// The port at which programs on the host reach the broker. Reports listeners with SASL or TLS.
+    fn client_port(
+        &mut self,
+        properties: &BrokerProperties,
+        on_host: impl Fn(u16) -> Option<u16>,
+    ) -> Option<u16> {
+        let list = |key| {
+            properties
+                .get(key)
+                .into_iter()
+                .flat_map(|text| text.split(','))
+                .map(str::trim)
+        };
+        let protocols: BTreeMap<_, _> = list("listener.security.protocol.map")
+            .filter_map(|pair| pair.split_once(':'))
+            .collect();
+        let mut candidates = Vec::new();
+        for listener in list("advertised.listeners")
+            .chain(list("listeners"))
+            .filter_map(listener)
+        {
+            if list("controller.listener.names").any(|name| name == listener.name) {
+                continue;
+            }
+            let protocol = protocols.get(listener.name).unwrap_or(&listener.name);
+            let is_secured = protocol.contains("SASL") || protocol.contains("SSL");
+            if is_secured {
+                self.not_supported.add(
+                    &format!("listener {}", listener.name),
+                    "SASL and TLS are not supported",
+                );
+            }
+            let local = ["localhost", "127.0.0.1"]
+                .contains(&listener.host)
+                .then_some(listener.port);
+            candidates.extend(
+                local
+                    .or(on_host(listener.port))
+                    .map(|port| ((is_secured, local.is_none()), port)),
+            );
+        }
+        let best = candidates
+            .into_iter()
+            .min_by_key(|(rank, _)| *rank)
+            .map(|(_, port)| port);
+        best.or_else(|| {
+            on_host(
+                list("port")
+                    .find_map(|port| port.parse().ok())
+                    .unwrap_or(defaults::PORT_BASE),
+            )
+        })
+    }
+}
+
+/// Whether `name` is a broker setting.
+pub fn is_known(name: &str) -> bool {
+    !matches!(check_setting(name, ""), Err(ConfigError::Unknown { .. }))
+}
+
+fn listener(text: &str) -> Option<Listener<'_>> {
+    let (name, address) = text.split_once("://")?;
+    let (host, port) = address.rsplit_once(':')?;
+    Some(Listener {
+        name,
+        host,
+        port: port.parse().ok()?,
+    })
+}
+
+/// JSON's numbers, booleans and strings are valid in TOML.
+fn entry(name: &str, value: &str) -> String {
+    let typed = value
+        .parse()
+        .ok()
+        .filter(|typed: &Value| typed.is_i64() || typed.is_boolean());
+    format!("\"{name}\" = {}", typed.unwrap_or_else(|| value.into()))
+}

@@ -1,0 +1,117 @@
+//! `init`: writes a project file, optionally from a compose file or a server.properties.
+
+mod compose;
+mod import;
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use self::import::ImportedSetup;
+use crate::cli::output::environment::PROJECT_FILE;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::supervisor::escape;
+
+const TEMPLATE: &str = include_str!("template.toml");
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev init --from docker-compose.yml",
+    after_long_help = "\
+Exit codes:
+  0  written, even if parts of FILE are not supported
+  2  usage error, or FILE describes no Kafka broker
+  5  chronik.toml exists, or a file cannot be read or written
+
+Example:
+  chronik-dev init --from docker-compose.yml"
+)]
+pub struct Args {
+    /// Take over the nodes, ports, settings and topics of a compose file or a server.properties
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+}
+
+/// Writes chronik.toml in the working directory. Fails if it exists, or if the file of `--from` is unusable.
+pub fn run(args: &Args) -> CommandResult {
+    let imported = args.from.as_deref().map(import).transpose()?;
+    write_new(
+        &imported
+            .as_ref()
+            .map_or_else(|| TEMPLATE.to_owned(), ImportedSetup::to_toml),
+    )?;
+    let setup = imported.unwrap_or_default();
+    let (mut data, mut lines) = (json!({ "file": PROJECT_FILE }), Vec::new());
+    for (key, entries) in [
+        ("taken_over", setup.taken_over()),
+        ("not_needed", setup.not_needed.lines()),
+        ("not_supported", setup.not_supported.lines()),
+    ] {
+        if !entries.is_empty() {
+            lines.push(format!("{}:", key.replace('_', " ")));
+        }
+        lines.extend(entries.iter().map(|entry| format!("  {}", escape(entry))));
+        data[key] = entries.into();
+    }
+    lines.push(format!(
+        "wrote {PROJECT_FILE}; `chronik-dev up` starts its cluster"
+    ));
+    Ok(Outcome::new(data)
+        .with_text(lines.join("\n"))
+        .with_warnings(
+            setup
+                .warnings
+                .iter()
+                .map(|warning| escape(warning))
+                .collect(),
+        ))
+}
+
+fn import(path: &Path) -> Result<ImportedSetup, Failure> {
+    let content = fs::read(path)
+        .map_err(|source| Failure::system(format!("cannot read {}", path.display()), &source))?;
+    let unusable = |why: String| {
+        why.lines()
+            .map(escape)
+            .fold(
+                Failure::usage(format!("cannot import {}", path.display())),
+                Failure::fact,
+            )
+            .hint("name a compose file or a server.properties")
+    };
+    let text = String::from_utf8_lossy(&content);
+    let is_yaml = path.extension().is_some_and(|extension| {
+        ["yml", "yaml", "json"]
+            .iter()
+            .any(|known| extension == *known)
+    });
+    let setup = if is_yaml || text.lines().any(|line| line.starts_with("services:")) {
+        compose::import(path, &text).map_err(|error| unusable(error.to_string()))?
+    } else {
+        let properties =
+            java_properties::read(&content[..]).map_err(|error| unusable(error.to_string()))?;
+        ImportedSetup::of_properties(&properties.into_iter().collect())
+    };
+    if setup.nodes == 0 {
+        return Err(unusable("it describes no Kafka broker".into()));
+    }
+    Ok(setup)
+}
+
+fn write_new(text: &str) -> Result<(), Failure> {
+    let written = File::create_new(PROJECT_FILE).and_then(|mut file| {
+        file.write_all(text.as_bytes())
+            .inspect_err(|_| drop(fs::remove_file(PROJECT_FILE)))
+    });
+    written.map_err(|source| match source.kind() {
+        ErrorKind::AlreadyExists => Failure::new(
+            Exit::Precondition,
+            "PRECONDITION",
+            format!("{PROJECT_FILE} exists"),
+        )
+        .hint("edit it, or move it away first"),
+        _ => Failure::system(format!("cannot write {PROJECT_FILE}"), &source),
+    })
+}

@@ -1,0 +1,97 @@
+//! `reset`: returns a running cluster to the state of its project file.
+
+use std::path::PathBuf;
+
+use serde_json::json;
+
+use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
+use crate::cli::context::project::setup::ProjectSetup;
+use crate::cli::context::project::{self, Project};
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::counted;
+use crate::model::{ClusterSpec, Settings};
+use crate::supervisor::HealScope;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  chronik-dev reset",
+    after_long_help = "\
+Ends all faults, aborts open transactions, and deletes all topics, groups and recorded traffic. Then
+creates and seeds the topics of chronik.toml. The addresses stay. Close your consumers first.
+
+Exit codes:
+  0  ok
+  2  usage error, or a mistake in the project file; nothing was deleted
+  5  no project file, or the broker returned an error
+  6  no such cluster, or not running
+
+Example:
+  chronik-dev reset"
+)]
+pub struct Args {
+    #[command(flatten)]
+    cluster: ClusterNameArgs,
+}
+
+/// Deletes all data of a running cluster, and sets up the topics of its project. Fails before it deletes anything if
+/// the project file has a mistake or belongs to another cluster.
+pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    let cluster = args.cluster.named()?;
+    let spec = cluster.spec()?;
+    let project = Project::load(
+        project_file(args, &cluster, &spec)?,
+        Some(spec.engine.name()),
+    )?;
+    let mut warnings = block_on(async {
+        let (setup, handle) = (
+            ProjectSetup::lock(&project, &cluster).await?,
+            cluster.connect().await?,
+        );
+        handle.heal(HealScope::All).await?;
+        let warnings = setup.reset().await?;
+        handle.clear_traffic().await?;
+        Ok(warnings)
+    })?;
+    let wanted = Settings::parse_for(&spec.engine, project.settings.iter().map(String::as_str))
+        .unwrap_or_default();
+    warnings.extend(wanted.missing_in(&spec.settings).map(|(key, _)| {
+        format!("{key} differs from the file, and changes only with `down` and `up`")
+    }));
+    printer.say(format!(
+        "reset cluster {} to {}",
+        cluster.name,
+        counted(project.topics.len() as u64, "topic")
+    ));
+    let topics: Vec<_> = project.topics.keys().collect();
+    Ok(Outcome::new(
+        json!({ "cluster": cluster.name, "bootstrap": spec.bootstrap(), "topics": topics }),
+    )
+    .with_warnings(warnings))
+}
+
+/// A test may have changed its directory, so the file of an ephemeral cluster counts more than the one found here.
+fn project_file(
+    args: &Args,
+    cluster: &Cluster,
+    spec: &ClusterSpec,
+) -> Result<Option<PathBuf>, Failure> {
+    let (own, here) = (project::file_of(&cluster.name), environment::project_file());
+    if spec.ephemeral {
+        return Ok(own.or(here));
+    }
+    if here.is_none() && !args.cluster.is_given() {
+        return Err(Failure::new(
+            Exit::Precondition,
+            "PRECONDITION",
+            "there is no chronik.toml in this directory or above",
+        )
+        .hint(format!(
+            "chronik-dev reset --cluster {} deletes all data of that cluster",
+            cluster.name
+        )));
+    }
+    Ok(here.or(own))
+}

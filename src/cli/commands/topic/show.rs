@@ -1,0 +1,182 @@
+//! `topic list` and `topic describe`.
+
+use super::{List, TIMEOUT, TopicArg, any};
+use crate::cli::output::outcome::{CommandResult, Outcome};
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::Table;
+use crate::client::CallError;
+use crate::client::admin::{
+    Admin, ClusterView, ConfigEntry, ConfigSource, OffsetSpec, PartitionView, TopicView,
+};
+use crate::model::NodeId;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Lists all topics. Fails if no broker answers.
+pub(super) async fn list(printer: &Printer, args: &List) -> CommandResult {
+    let target = args.target.resolve(printer).await?;
+    let view = any(&target).await?.metadata(None).await;
+    let view = view.map_err(|error| target.refused("list the topics", &error))?;
+    if view.topics.is_empty() {
+        let create = target.command("topic create NAME");
+        printer.say(format!("no topics; {create} creates one"));
+    }
+    let data: Vec<Value> = view.topics.iter().map(summary).collect();
+    Ok(Outcome::new(Value::Array(data)).with_text(list_text(&view.topics)))
+}
+
+fn replicas(topic: &TopicView) -> usize {
+    let counts = topic
+        .partitions
+        .iter()
+        .map(|partition| partition.replicas.len());
+    counts.max().unwrap_or(0)
+}
+
+fn summary(topic: &TopicView) -> Value {
+    json!({
+        "name": topic.name,
+        "id": topic.id.map(|id| id.to_string()),
+        "partitions": topic.partitions.len(),
+        "replication_factor": replicas(topic),
+        "internal": topic.internal,
+    })
+}
+
+fn list_text(topics: &[TopicView]) -> String {
+    if topics.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", ""]);
+    for topic in topics {
+        let internal = if topic.internal { "internal" } else { "" };
+        table.add_row([
+            topic.name.clone(),
+            topic.partitions.len().to_string(),
+            replicas(topic).to_string(),
+            internal.to_owned(),
+        ]);
+    }
+    table.text()
+}
+
+/// Describes the partitions and configs of a topic. Fails if it does not exist, or no broker answers.
+pub(super) async fn describe(printer: &Printer, args: &TopicArg) -> CommandResult {
+    let target = args.target.resolve(printer).await?;
+    let admin = any(&target).await?;
+    let refused = |error: CallError| target.refused("describe the topic", &error);
+    let view = admin.metadata(Some(&[&args.name])).await.map_err(refused)?;
+    let topic = view.topic(&args.name);
+    let topic = topic.filter(|topic| topic.error.is_none());
+    let topic = topic.ok_or_else(|| target.no_topic(&args.name));
+    let topic = target.suggest_topic(&args.name, topic).await?;
+    let configs = admin.topic_configs(&args.name).await.map_err(refused)?;
+    let extents = extents(&view, topic).await;
+    let data = described(topic, &extents, &configs);
+    Ok(Outcome::new(data).with_text(described_text(topic, &extents, &configs)))
+}
+
+/// The earliest and the latest offset of each partition whose leader answered.
+type OffsetRanges = BTreeMap<u32, (i64, i64)>;
+
+async fn extents(view: &ClusterView, topic: &TopicView) -> OffsetRanges {
+    let mut leaders: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
+    for partition in &topic.partitions {
+        if let Some(leader) = partition.leader {
+            leaders.entry(leader).or_default().push(partition.index);
+        }
+    }
+    let mut found = OffsetRanges::new();
+    for (leader, partitions) in leaders {
+        let Some(addr) = view.addr(leader) else {
+            continue;
+        };
+        // If the leader does not answer, the offsets of its partitions are shown as unknown.
+        let Ok(admin) = Admin::connect(addr, TIMEOUT).await else {
+            continue;
+        };
+        for partition in partitions {
+            if let Ok(extent) = extent(&admin, &topic.name, partition).await {
+                found.insert(partition, extent);
+            }
+        }
+    }
+    found
+}
+
+async fn extent(admin: &Admin, topic: &str, partition: u32) -> Result<(i64, i64), CallError> {
+    let first = admin
+        .list_offset(topic, partition, OffsetSpec::Earliest)
+        .await?;
+    let next = admin
+        .list_offset(topic, partition, OffsetSpec::Latest)
+        .await?;
+    Ok((first, next))
+}
+
+fn described(topic: &TopicView, extents: &OffsetRanges, configs: &[ConfigEntry]) -> Value {
+    let partition = |partition: &PartitionView| {
+        let extent = extents.get(&partition.index);
+        json!({
+            "partition": partition.index,
+            "leader": partition.leader,
+            "epoch": partition.epoch,
+            "replicas": partition.replicas,
+            "isr": partition.isr,
+            "log_start": extent.map(|extent| extent.0),
+            "log_end": extent.map(|extent| extent.1),
+            "error": partition.error.map(|error| error.to_string()),
+        })
+    };
+    let config = |config: &ConfigEntry| json!({ "name": config.name, "value": config.value, "source": source(config.source) });
+    let mut data = summary(topic);
+    data["partitions"] = topic.partitions.iter().map(partition).collect();
+    data["configs"] = configs.iter().map(config).collect();
+    data
+}
+
+fn source(source: ConfigSource) -> &'static str {
+    match source {
+        ConfigSource::Topic => "topic",
+        ConfigSource::Broker | ConfigSource::DynamicBroker => "broker",
+        ConfigSource::Default => "default",
+        ConfigSource::Other(_) => "other",
+    }
+}
+
+fn described_text(topic: &TopicView, extents: &OffsetRanges, configs: &[ConfigEntry]) -> String {
+    let mut table = Table::new(&["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "OFFSETS"]);
+    for partition in &topic.partitions {
+        let extent = extents.get(&partition.index);
+        let trouble = partition.error.map(|error| error.to_string());
+        let leader = partition.leader.map(|leader| leader.to_string());
+        table.add_row([
+            partition.index.to_string(),
+            leader.or(trouble).unwrap_or_else(|| "none".to_owned()),
+            partition.epoch.to_string(),
+            ids(&partition.replicas),
+            ids(&partition.isr),
+            extent.map_or_else(
+                || "unknown".to_owned(),
+                |(first, next)| format!("{first}..{next}"),
+            ),
+        ]);
+    }
+    let id = topic
+        .id
+        .map_or_else(String::new, |id| format!(" (id {id})"));
+    let mut lines = vec![format!("{}{id}", topic.name), table.text()];
+    let set = configs
+        .iter()
+        .filter(|config| config.source == ConfigSource::Topic);
+    for config in set {
+        let value = config.value.as_deref().unwrap_or("(hidden)");
+        lines.push(format!("{}={value}", config.name));
+    }
+    lines.join("\n")
+}
+
+fn ids(nodes: &[NodeId]) -> String {
+    let nodes: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
+    nodes.join(",")
+}

@@ -1,0 +1,43 @@
+//! Polls the consumer groups and their lag.
+
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::cli::commands::ui::model::Message;
+use crate::client::admin::BrokerAddresses;
+use crate::supervisor::ClusterStatus;
+
+const POLL_EVERY: Duration = Duration::from_secs(1);
+
+/// Sends the groups of the cluster to `outbox` once a second, until `outbox` is closed. While a coordinator is
+/// unavailable, sends the last known groups with an unknown lag.
+pub async fn run(
+    status: watch::Receiver<Option<Box<ClusterStatus>>>,
+    outbox: mpsc::Sender<Message>,
+) {
+    let (mut polls, mut groups) = (interval(POLL_EVERY), Vec::new());
+    polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while outbox.send(Message::Groups(groups.clone())).await.is_ok() {
+        polls.tick().await;
+        let ports: Vec<_> = status
+            .borrow()
+            .iter()
+            .flat_map(|status| &status.nodes)
+            .map(|node| node.ports)
+            .collect();
+        match async {
+            BrokerAddresses::direct(&ports)
+                .connect()
+                .await?
+                .groups()
+                .await
+        }
+        .await
+        {
+            Ok(current) => groups = current,
+            Err(_) => groups.iter_mut().for_each(|group| group.lag = None),
+        }
+    }
+}

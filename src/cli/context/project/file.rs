@@ -1,0 +1,472 @@
+//! Reads and checks a project file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::fs;
+use std::num::{NonZeroU16, NonZeroU32};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use toml::de::DeTable;
+use toml::{Table, Value};
+
+use super::Project;
+use super::seed::Seed;
+use crate::cli::output::mistake;
+use crate::cli::output::outcome::Failure;
+use crate::client::admin::NewTopic;
+use crate::model::configs::{
+    ConfigEffect, ConfigError, DynamicConfigs, TopicConfigs, check_setting, check_topic_config,
+};
+use crate::model::engine::BUILT_IN;
+use crate::model::{Engine, Settings, defaults};
+use crate::protocol::topic::valid_name;
+use crate::scenarios::application::rule::Rule;
+use crate::supervisor::ClusterName;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct FileKeys {
+    #[serde(rename = "name")]
+    _name: Option<ClusterName>,
+    nodes: Option<u16>,
+    engine: Option<String>,
+    engine_home: Option<PathBuf>,
+    port_base: Option<NonZeroU16>,
+    ports: Vec<u16>,
+    settings: Table,
+    topics: BTreeMap<String, TopicKeys>,
+    #[serde(rename = "crash-test")]
+    crash_test: CrashTestKeys,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(
+    default,
+    deny_unknown_fields,
+    expecting = "a table such as [topics.orders]"
+)]
+struct TopicKeys {
+    partitions: Option<NonZeroU32>,
+    replication_factor: Option<NonZeroU16>,
+    config: Table,
+    seed: Option<PathBuf>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "a table")]
+struct CrashTestKeys {
+    feed: Vec<String>,
+    feed_command: Option<String>,
+    expect: Vec<String>,
+}
+
+type ConfigCheck = fn(&str, &str) -> Result<ConfigEffect, ConfigError>;
+
+pub struct ProjectFile {
+    path: PathBuf,
+    text: String,
+    /// Whether the file, and a link that leads to it, belong to this user.
+    is_trusted: bool,
+    /// Whether the settings are for our own nodes. Other engines check theirs at the start.
+    checks_configs: bool,
+}
+
+impl ProjectFile {
+    /// Fails if the file cannot be read.
+    pub fn read(path: PathBuf) -> Result<Self, Failure> {
+        let text = read_regular(&path)
+            .and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other))
+            .map_err(|source| {
+                Failure::system(format!("cannot read {}", path.display()), &source)
+                    .hint("CHRONIK_PROJECT=none ignores it")
+            })?;
+        let user = nix::unistd::geteuid().as_raw();
+        let is_trusted = [path.symlink_metadata(), path.metadata()]
+            .into_iter()
+            .all(|file| file.is_ok_and(|file| file.uid() == user));
+        Ok(Self {
+            path,
+            text,
+            is_trusted,
+            checks_configs: true,
+        })
+    }
+
+    /// The key `name`; `None` if it is absent. Fails if it is invalid, or the file is not TOML.
+    pub fn name(&self) -> Result<Option<ClusterName>, Failure> {
+        #[derive(Deserialize)]
+        struct NameKey {
+            name: Option<ClusterName>,
+        }
+        Ok(self.keys::<NameKey>()?.name)
+    }
+
+    /// See [`Project::load`].
+    pub fn parse(mut self, engine: Option<&str>) -> Result<Project, Failure> {
+        let keys: FileKeys = self.keys()?;
+        self.checks_configs = engine
+            .or(keys.engine.as_deref())
+            .is_none_or(|name| name == Engine::OWN_NAME);
+        let settings = self.configs(&["settings"], &keys.settings, check_setting)?;
+        self.check_ports(&keys)?;
+        let mut project = Project {
+            path: Some(self.path.clone()),
+            nodes: self.nodes(&keys)?,
+            engine: self.engine(&keys)?,
+            engine_home: keys.engine_home.map(|home| self.directory().join(home)),
+            port_base: keys.port_base,
+            ports: keys.ports,
+            settings: settings
+                .iter()
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect(),
+            feed: keys
+                .crash_test
+                .feed
+                .iter()
+                .map(|feed| self.feed(feed))
+                .collect(),
+            feed_command: keys
+                .crash_test
+                .feed_command
+                .map(|text| self.command("feed_command", &text))
+                .transpose()?,
+            expect: keys
+                .crash_test
+                .expect
+                .iter()
+                .map(|rule| self.rule(rule))
+                .collect::<Result<_, _>>()?,
+            ..Project::default()
+        };
+        if project.feed_command.is_some() && !project.feed.is_empty() {
+            return Err(self.mistake(
+                &["crash-test", "feed"],
+                "feed and feed_command exclude each other",
+            ));
+        }
+        let mut all_settings = Settings::of_new_cluster(&Engine::Own);
+        for (key, value) in &settings {
+            // Only a setting of another engine can fail here, and the checks of seeds do not need it.
+            drop(all_settings.set(key, value));
+        }
+        for (name, keys) in &keys.topics {
+            let topic = self.topic(name, keys, project.nodes)?;
+            if let Some(path) = &keys.seed {
+                project
+                    .seeds
+                    .insert(name.clone(), self.seed(path, &topic, &all_settings)?);
+            }
+            project.topics.insert(name.clone(), topic);
+        }
+        Ok(project)
+    }
+
+    fn keys<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        toml::from_str(&self.text).map_err(|error| {
+            let at = error.span().map_or(0, |span| span.start);
+            let failure = self.mistake_at(at, mistake::with_nearest_key(error.message()));
+            if self
+                .text
+                .get(..at)
+                .is_some_and(|before| before.ends_with('.'))
+            {
+                return failure.hint(r#"a name with dots needs quotes: [topics."orders.v1"]"#);
+            }
+            failure
+        })
+    }
+
+    fn nodes(&self, keys: &FileKeys) -> Result<Option<u16>, Failure> {
+        let ports = (!keys.ports.is_empty()).then_some(keys.ports.len() as u16);
+        match keys.nodes.or(ports) {
+            Some(nodes) if !(1..=defaults::MAX_NODES).contains(&nodes) => Err(self.mistake(
+                &["nodes"],
+                format!("a cluster has 1 to {} nodes", defaults::MAX_NODES),
+            )),
+            Some(nodes) if ports.is_some_and(|ports| ports != nodes) => Err(self.mistake(
+                &["ports"],
+                format!("expected {nodes} ports, one for each node"),
+            )),
+            nodes => Ok(nodes),
+        }
+    }
+
+    fn check_ports(&self, keys: &FileKeys) -> Result<(), Failure> {
+        let highest = u16::MAX - defaults::WILDCARD_PORT_OFFSET;
+        let valid: BTreeSet<_> = keys
+            .ports
+            .iter()
+            .filter(|port| (1..=highest).contains(*port))
+            .collect();
+        if valid.len() < keys.ports.len() {
+            return Err(self.mistake(
+                &["ports"],
+                format!("expected different ports from 1 to {highest}"),
+            ));
+        }
+        if keys.port_base.is_some() && !valid.is_empty() {
+            return Err(self.mistake(&["ports"], "ports and port_base exclude each other"));
+        }
+        Ok(())
+    }
+
+    fn engine(&self, keys: &FileKeys) -> Result<Option<String>, Failure> {
+        if keys.engine_home.is_some() {
+            self.require_trust(&["engine_home"])?;
+        }
+        let Some(name) = keys
+            .engine
+            .as_ref()
+            .filter(|name| *name != Engine::OWN_NAME)
+        else {
+            return Ok(keys.engine.clone());
+        };
+        // Even the settings of Apache Kafka can name code to load.
+        self.require_trust(&["engine"])?;
+        match self.directory().join(name) {
+            _ if BUILT_IN.iter().any(|(known, _)| known == name) => Ok(Some(name.clone())),
+            file if file.is_file() => Ok(Some(file.display().to_string())),
+            _ => Err(self.mistake(
+                &["engine"],
+                "expected chronik, kafka, chronik-server, or the path of an engine file",
+            )),
+        }
+    }
+
+    fn topic(&self, name: &str, keys: &TopicKeys, nodes: Option<u16>) -> Result<NewTopic, Failure> {
+        valid_name(name).map_err(|why| self.mistake(&["topics", name], why))?;
+        let replication_factor = keys.replication_factor.map(NonZeroU16::get);
+        if nodes.is_some() && replication_factor > nodes {
+            return Err(self.mistake(
+                &["topics", name, "replication_factor"],
+                "a topic cannot have more replicas than the cluster has nodes",
+            ));
+        }
+        Ok(NewTopic {
+            name: name.to_owned(),
+            partitions: keys.partitions.map(NonZeroU32::get),
+            replication_factor,
+            configs: self.configs(
+                &["topics", name, "config"],
+                &keys.config,
+                check_topic_config,
+            )?,
+        })
+    }
+
+    fn seed(&self, path: &Path, topic: &NewTopic, settings: &Settings) -> Result<Seed, Failure> {
+        let path = self.directory().join(path);
+        let content = read_regular(&path).map_err(|error| {
+            self.mistake(
+                &["topics", &topic.name, "seed"],
+                format!("cannot read {}: {error}", path.display()),
+            )
+        })?;
+        let configs = topic.configs.iter().cloned().collect();
+        Seed::parse(
+            &path,
+            &content,
+            topic.partitions.unwrap_or(settings.num_partitions()),
+            TopicConfigs::new(&configs, DynamicConfigs::default(), settings),
+        )
+    }
+
+    fn configs(
+        &self,
+        place: &[&str],
+        table: &Table,
+        check: ConfigCheck,
+    ) -> Result<Vec<(String, String)>, Failure> {
+        let mut configs = BTreeMap::new();
+        for (parts, value) in leaves(table) {
+            let (name, key) = (parts.join("."), [place, &parts].concat());
+            let value = text_of(value)
+                .ok_or_else(|| self.mistake(&key, "expected a string, a number or a boolean"))?;
+            if self.checks_configs {
+                check(&name, &value).map_err(|error| self.mistake(&key, error))?;
+            }
+            if configs.insert(name, value).is_some() {
+                return Err(self.mistake(&key, "this key is set twice"));
+            }
+        }
+        Ok(configs.into_iter().collect())
+    }
+
+    fn feed(&self, feed: &str) -> String {
+        feed.split_once('=').map_or_else(
+            || feed.to_owned(),
+            |(topic, samples)| format!("{topic}={}", self.directory().join(samples).display()),
+        )
+    }
+
+    fn rule(&self, text: &str) -> Result<Rule, Failure> {
+        let prefix = if text.contains("exec:") {
+            self.command("expect", "")?
+        } else {
+            String::new()
+        };
+        text.replace("exec:", &format!("exec:{prefix}"))
+            .parse()
+            .map_err(|error| self.mistake(&["crash-test", "expect"], error))
+    }
+
+    /// Makes a shell command run in the file's directory.
+    fn command(&self, key: &str, text: &str) -> Result<String, Failure> {
+        self.require_trust(&["crash-test", key])?;
+        if std::env::current_dir().is_ok_and(|current| current == self.directory()) {
+            return Ok(text.to_owned());
+        }
+        let directory = self.directory().to_string_lossy();
+        Ok(format!(
+            "cd {} && {text}",
+            shlex::try_quote(&directory).expect("a path has no NUL")
+        ))
+    }
+
+    fn require_trust(&self, key: &[&str]) -> Result<(), Failure> {
+        if self.is_trusted {
+            return Ok(());
+        }
+        Err(self
+            .mistake(
+                key,
+                "the file belongs to another user, so it may not run commands",
+            )
+            .hint("if you trust it, make it yours with chown; CHRONIK_PROJECT=none ignores it"))
+    }
+
+    fn directory(&self) -> &Path {
+        self.path.parent().expect("a file is in a directory")
+    }
+
+    /// `key` has the names of the enclosing tables first.
+    fn mistake(&self, key: &[&str], what: impl Display) -> Failure {
+        let root = DeTable::parse(&self.text).ok();
+        let (mut table, mut at) = (root.as_ref().map(toml::Spanned::get_ref), 0);
+        for part in key {
+            if let Some((name, value)) = table
+                .into_iter()
+                .flatten()
+                .find(|(name, _)| name.get_ref() == part)
+            {
+                (table, at) = (value.get_ref().as_table(), name.span().start);
+            }
+        }
+        self.mistake_at(at, what)
+    }
+
+    fn mistake_at(&self, byte: usize, what: impl Display) -> Failure {
+        let index = self
+            .text
+            .bytes()
+            .take(byte)
+            .filter(|byte| *byte == b'\n')
+            .count();
+        mistake::at_line(
+            &self.path,
+            index + 1,
+            self.text.lines().nth(index).unwrap_or_default(),
+            what,
+        )
+    }
+}
+
+/// Reading a pipe or a device might never end.
+fn read_regular(path: &Path) -> std::io::Result<Vec<u8>> {
+    if !path.metadata()?.is_file() {
+        return Err(std::io::Error::other("not a regular file"));
+    }
+    fs::read(path)
+}
+
+/// Each value with the parts of its key. Without quotes, TOML reads `num.partitions` as nested tables.
+fn leaves(table: &Table) -> Vec<(Vec<&str>, &Value)> {
+    let mut all = Vec::new();
+    for (name, value) in table {
+        let inner = value
+            .as_table()
+            .map_or_else(|| vec![(Vec::new(), value)], leaves);
+        all.extend(
+            inner
+                .into_iter()
+                .map(|(rest, leaf)| ([vec![name.as_str()], rest].concat(), leaf)),
+        );
+    }
+    all
+}
+
+fn text_of(value: &Value) -> Option<String> {
+    Some(match value {
+        Value::String(text) => text.clone(),
+        Value::Integer(number) => number.to_string(),
+        Value::Float(number) => number.to_string(),
+        Value::Boolean(flag) => flag.to_string(),
+        Value::Array(items) => items
+            .iter()
+            .map(text_of)
+            .collect::<Option<Vec<_>>>()?
+            .join(","),
+        Value::Datetime(_) | Value::Table(_) => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn foreign_file(text: &str) -> ProjectFile {
+        ProjectFile {
+            path: "/project/chronik.toml".into(),
+            text: text.into(),
+            is_trusted: false,
+            checks_configs: true,
+        }
+    }
+
+    #[test]
+    fn a_mistake_is_reported_with_its_line_and_the_nearest_key() {
+        for (text, line, ending) in [
+            ("nodes = 3\nprots = [1]", 2, "did you mean ports?"),
+            ("[topics.a]\n\npartition = 1", 3, "did you mean partitions?"),
+            (
+                "[settings]\nlog.roll.ms = 1\nlog.retention.hour = 1",
+                3,
+                "did you mean log.retention.hours?",
+            ),
+            ("[topics.a.config]\n'retention.ms' = 'x'", 2, "at least -1"),
+            ("nodes = 3\nports = [9092]", 2, "one for each node"),
+        ] {
+            let message = foreign_file(text).parse(None).unwrap_err().message;
+            assert!(
+                message.contains(&format!("line {line}:")) && message.ends_with(ending),
+                "{message}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_file_of_this_user_may_name_commands() {
+        for text in [
+            "engine = 'kafka'",
+            "engine_home = 'jars'",
+            "crash-test.feed_command = 'x'",
+            "crash-test.expect = ['a -> exec:x']",
+        ] {
+            let message = foreign_file(text).parse(None).unwrap_err().message;
+            assert!(message.ends_with("may not run commands"), "{message}");
+            ProjectFile {
+                is_trusted: true,
+                ..foreign_file(text)
+            }
+            .parse(None)
+            .unwrap();
+        }
+        foreign_file("crash-test.expect = ['a -> b']")
+            .parse(None)
+            .unwrap();
+    }
+}

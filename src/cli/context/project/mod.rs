@@ -1,0 +1,88 @@
+//! The project file, `chronik.toml`: the cluster, topics and seed records that a project needs.
+
+mod file;
+mod seed;
+pub mod setup;
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU16;
+use std::path::{Path, PathBuf};
+
+use self::file::ProjectFile;
+use self::seed::Seed;
+use super::cluster::user_dirs;
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{Exit, Failure};
+use crate::client::admin::NewTopic;
+use crate::scenarios::application::rule::Rule;
+use crate::supervisor::{ClusterName, find};
+
+/// The checked content of a project file. Its paths are absolute.
+#[derive(Debug, Default)]
+pub struct Project {
+    /// `None` if there is no file.
+    pub path: Option<PathBuf>,
+    pub nodes: Option<u16>,
+    pub engine: Option<String>,
+    pub engine_home: Option<PathBuf>,
+    pub port_base: Option<NonZeroU16>,
+    /// The Kafka port of each node, or empty.
+    pub ports: Vec<u16>,
+    /// Each is `KEY=VALUE`.
+    pub settings: Vec<String>,
+    pub topics: BTreeMap<String, NewTopic>,
+    /// By the name of the topic.
+    pub seeds: BTreeMap<String, Seed>,
+    /// This and the next two are the defaults of the options of `crash-test`.
+    pub feed: Vec<String>,
+    pub feed_command: Option<String>,
+    pub expect: Vec<Rule>,
+}
+
+impl Project {
+    /// Reads a project file with its seeds; without a `path` the project is empty. `engine` overrides the file's engine
+    /// in deciding which settings are valid. Fails with the line of the first mistake.
+    pub fn load(path: Option<PathBuf>, engine: Option<&str>) -> Result<Self, Failure> {
+        path.map_or_else(
+            || Ok(Self::default()),
+            |path| ProjectFile::read(path)?.parse(engine),
+        )
+    }
+}
+
+/// The name of the current project's cluster; `None` outside a project. Fails if the file is not TOML or its name is
+/// invalid, or if the cluster belongs to another project. Other mistakes do not keep `down` from working.
+pub fn cluster_name() -> Result<Option<ClusterName>, Failure> {
+    let Some(path) = environment::project_file() else {
+        return Ok(None);
+    };
+    let name = ProjectFile::read(path.clone())?
+        .name()?
+        .unwrap_or_else(|| ClusterName::of_project(&path));
+    refuse_other_project(&name, &path)?;
+    Ok(Some(name))
+}
+
+/// The project file from which a cluster was set up; `None` if there was none, or if it no longer exists.
+pub fn file_of(cluster: &ClusterName) -> Option<PathBuf> {
+    find(&user_dirs(), cluster)?
+        .project_state()
+        .ok()?
+        .file
+        .filter(|file| file.exists())
+}
+
+/// Fails if the cluster was set up from another project file than `path`.
+pub fn refuse_other_project(cluster: &ClusterName, path: &Path) -> Result<(), Failure> {
+    let Some(owner) = file_of(cluster).filter(|owner| owner != path) else {
+        return Ok(());
+    };
+    Err(Failure::new(
+        Exit::Precondition,
+        "PRECONDITION",
+        format!("cluster {cluster} belongs to another project"),
+    )
+    .fact(format!("its file: {}", owner.display()))
+    .fact(format!("this file: {}", path.display()))
+    .hint("change or remove `name` in this file, and leave out --cluster and CHRONIK_CLUSTER"))
+}

@@ -1,0 +1,162 @@
+//! The records that a topic starts with.
+
+use std::path::Path;
+
+use futures::future::try_join_all;
+
+use crate::cli::output::mistake;
+use crate::cli::output::outcome::Failure;
+use crate::client::CallError;
+use crate::client::admin::ClusterAdmin;
+use crate::client::json_record::InputRecord;
+use crate::client::producer::now_ms;
+use crate::model::configs::TopicConfigs;
+use crate::protocol::records::{BatchBuilder, HEADER_LEN};
+use crate::supervisor::SeedState;
+
+/// Large enough that most partitions need one sync, and below the fetch size of clients.
+const BATCH_BYTES: usize = 512 << 10;
+
+#[derive(Debug)]
+pub struct Seed {
+    records: Vec<InputRecord>,
+    batch_bytes: usize,
+    /// CRC-32C of the file.
+    pub checksum: u32,
+    /// Whether a timestamp is older than the topic's `retention.ms`.
+    pub has_expired_records: bool,
+}
+
+/// What a topic may already have of its seed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SeedAttempt {
+    First,
+    /// An earlier attempt may have written some of the records.
+    Resumed,
+}
+
+impl Seed {
+    /// Parses the JSON lines of the file `path`. Fails at the first line that is no record, or that a topic with these
+    /// partitions and configs would reject.
+    pub fn parse(
+        path: &Path,
+        content: &[u8],
+        partitions: u32,
+        configs: TopicConfigs<'_>,
+    ) -> Result<Self, Failure> {
+        let lines = content
+            .strip_prefix("\u{feff}".as_bytes())
+            .unwrap_or(content)
+            .split(|byte| *byte == b'\n');
+        let (mut records, rejection) = (Vec::new(), rejection(partitions, configs));
+        for (number, line) in (1..)
+            .zip(lines)
+            .filter(|(_, line)| !line.trim_ascii().is_empty())
+        {
+            let failure =
+                |what| mistake::at_line(path, number, &String::from_utf8_lossy(line), what);
+            let record =
+                InputRecord::from_json(line).map_err(|error| failure(mistake::in_json(&error)))?;
+            if let Some(why) = rejection(&record) {
+                return Err(failure(why));
+            }
+            records.push(record);
+        }
+        let oldest = records.iter().filter_map(|record| record.timestamp).min();
+        Ok(Self {
+            records,
+            batch_bytes: BATCH_BYTES.min(configs.max_message_bytes()),
+            checksum: crc32c::crc32c(content),
+            has_expired_records: configs.is_deleted()
+                && oldest.is_some_and(|ms| (0..now_ms() - ms).contains(&configs.retention_ms())),
+        })
+    }
+
+    /// Writes the records that `topic` lacks. Each has a fixed sequence number, so the broker discards a batch of an
+    /// earlier attempt that is still in flight (KIP-98). Fails if a leader rejects a batch or does not answer.
+    pub async fn write(
+        &self,
+        admin: &ClusterAdmin,
+        topic: &str,
+        state: SeedState,
+        attempt: SeedAttempt,
+    ) -> Result<(), CallError> {
+        let mut shares = std::collections::BTreeMap::<_, Vec<_>>::new();
+        for (number, record) in (0..).zip(&self.records) {
+            shares
+                .entry(record.choose_partition(number, state.partitions))
+                .or_default()
+                .push(record);
+        }
+        let writes = shares.into_iter().map(async |(partition, records)| {
+            let mut next = match attempt {
+                SeedAttempt::First => 0,
+                SeedAttempt::Resumed => {
+                    admin
+                        .next_sequence(topic, partition, state.producer_id)
+                        .await? as usize
+                }
+            };
+            while next < records.len() {
+                let batch = self.first_batch(&records[next..]).producer(
+                    state.producer_id,
+                    state.producer_epoch,
+                    next as i32,
+                );
+                next += batch.len();
+                admin.append(topic, partition, batch.build()).await?;
+            }
+            Ok(())
+        });
+        try_join_all(writes).await.map(drop)
+    }
+
+    /// The number of records in the batch does not depend on the time, so a resumed attempt builds the same batches.
+    fn first_batch(&self, records: &[&InputRecord]) -> BatchBuilder {
+        let (mut batch, mut bytes, now) = (BatchBuilder::new(), HEADER_LEN, now_ms());
+        for record in records.iter().map(|record| record.as_new()) {
+            bytes += record.size();
+            if bytes > self.batch_bytes && !batch.is_empty() {
+                break;
+            }
+            batch.push(
+                record.timestamp.unwrap_or(now),
+                record.key,
+                record.value,
+                record.headers,
+            );
+        }
+        batch
+    }
+}
+
+/// Returns a function that says why the topic would reject a record.
+fn rejection(
+    partitions: u32,
+    configs: TopicConfigs<'_>,
+) -> impl Fn(&InputRecord) -> Option<String> {
+    let (max_bytes, needs_key) = (configs.max_message_bytes(), configs.is_compacted());
+    let times = now_ms().saturating_sub(configs.timestamp_before_max_ms())
+        ..=now_ms().saturating_add(configs.timestamp_after_max_ms());
+    move |record| {
+        if record.choose_partition(0, partitions) >= partitions {
+            Some(format!(
+                "the last partition of the topic is {}",
+                partitions - 1
+            ))
+        } else if needs_key && record.key.is_none() {
+            Some("a record of a compacted topic needs a key".into())
+        } else if HEADER_LEN + record.as_new().size() > max_bytes {
+            Some(format!(
+                "the record exceeds the topic's max.message.bytes of {max_bytes}"
+            ))
+        } else if record.timestamp.is_some_and(|ms| !times.contains(&ms)) {
+            Some(
+                "the timestamp, in ms, is beyond message.timestamp.before.max.ms or .after.max.ms"
+                    .into(),
+            )
+        } else {
+            None
+        }
+    }
+}

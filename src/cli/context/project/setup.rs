@@ -1,0 +1,324 @@
+//! Brings the topics of a running cluster to the state of a project file.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+
+use super::Project;
+use super::seed::SeedAttempt;
+use crate::cli::context::cluster::{Cluster, user_dirs};
+use crate::cli::context::target::Target;
+use crate::cli::output::outcome::{Exit, Failure};
+use crate::client::admin::{
+    ClusterAdmin, ClusterView, ConfigSource, NewTopic, ProducerIdentity, TopicView,
+};
+use crate::client::{CallError, bootstrap};
+use crate::model::configs::check_topic_config;
+use crate::model::defaults;
+use crate::supervisor::{
+    ClusterDir, ControlError, ControlErrorCode, DirectoryError, ProjectState, SeedState, find,
+};
+
+const TRY_LOCK_EVERY: Duration = Duration::from_millis(10);
+
+/// The exclusive right to set up the topics of a cluster.
+pub struct ProjectSetup<'a> {
+    project: &'a Project,
+    target: Target,
+    dir: ClusterDir,
+    state: ProjectState,
+    warnings: Vec<String>,
+    _lock: File,
+}
+
+impl<'a> ProjectSetup<'a> {
+    /// Waits until no other command sets up the cluster. Fails on a timeout, or if the cluster is not running.
+    pub async fn lock(project: &'a Project, cluster: &Cluster) -> Result<Self, Failure> {
+        let target = Target::of(cluster.clone()).await?;
+        let dir = find(&user_dirs(), &cluster.name).ok_or_else(|| cluster.not_running())?;
+        let locked = tokio::time::timeout(defaults::READY_TIMEOUT, wait_for_lock(&dir)).await;
+        let lock = locked.map_err(|_| {
+            Failure::new(
+                Exit::Locked,
+                "LOCKED",
+                "another `up` or `reset` is setting up the topics",
+            )
+            .hint("wait for it, or end it")
+        })??;
+        if let Some(path) = &project.path {
+            super::refuse_other_project(&cluster.name, path)?;
+        }
+        Ok(Self {
+            state: ProjectState {
+                file: project.path.clone(),
+                seeds: BTreeMap::new(),
+            },
+            project,
+            target,
+            dir,
+            warnings: Vec::new(),
+            _lock: lock,
+        })
+    }
+
+    /// Adds the missing topics, partitions, configs and seeds. Returns a warning for each difference that stays. Fails
+    /// if the brokers reject a change or do not answer.
+    pub async fn apply(mut self) -> Result<Vec<String>, Failure> {
+        self.state.seeds = self.dir.project_state()?.seeds;
+        let before = self
+            .target
+            .admin("list the topics", async |admin| Ok(admin.view.clone()))
+            .await?;
+        self.add_missing(&before.topics).await
+    }
+
+    /// Aborts open transactions, deletes all topics, groups and dynamic configs, and then does what [`Self::apply`] does.
+    pub async fn reset(self) -> Result<Vec<String>, Failure> {
+        let target = &self.target;
+        target
+            .admin("delete the topics", ClusterAdmin::delete_all_topics)
+            .await?;
+        target
+            .admin("delete the groups", async |admin| {
+                admin.abort_transactions().await?;
+                admin.delete_all_groups().await?;
+                admin.delete_dynamic_configs().await
+            })
+            .await?;
+        self.add_missing(&[]).await
+    }
+
+    async fn add_missing(mut self, older_topics: &[TopicView]) -> Result<Vec<String>, Failure> {
+        if !self.project.topics.is_empty() {
+            // A producer that is older than its topic can resume even after the broker has expired its state.
+            let producer = self
+                .target
+                .admin("start a producer", async |admin| {
+                    admin.controller().await?.init_producer_id().await
+                })
+                .await?;
+            let view = self.create_topics().await?;
+            let mut attempts = BTreeMap::new();
+            for topic in view
+                .topics
+                .iter()
+                .filter(|topic| self.project.topics.contains_key(&topic.name))
+            {
+                self.compare(topic);
+                if let Some(attempt) = self.plan_seed(topic, older_topics, producer).await? {
+                    attempts.insert(topic.name.as_str(), Cell::new(attempt));
+                }
+            }
+            self.write_seeds(&attempts).await?;
+        }
+        self.dir.save_project_state(&self.state)?;
+        Ok(self.warnings)
+    }
+
+    async fn create_topics(&self) -> Result<ClusterView, Failure> {
+        let topics: Vec<_> = self
+            .project
+            .topics
+            .values()
+            .map(|topic| NewTopic {
+                replication_factor: self.replicas(topic),
+                ..topic.clone()
+            })
+            .collect();
+        self.target
+            .admin("create the topics", async |admin| {
+                admin.create_missing(topics.clone()).await
+            })
+            .await?;
+        for topic in topics.iter().filter(|_| !self.target.has_ready_topics) {
+            bootstrap::wait_for_topic(&self.target.brokers, &topic.name).await;
+        }
+        // Even a new topic may differ, because a running client may have auto-created it first.
+        self.target
+            .admin("change the topics", async |admin| {
+                try_join_all(topics.iter().map(|topic| alter(admin, topic))).await?;
+                Ok(admin.view.clone())
+            })
+            .await
+    }
+
+    /// `--nodes` may have made the cluster smaller than the file expects.
+    fn replicas(&self, topic: &NewTopic) -> Option<u16> {
+        topic
+            .replication_factor
+            .map(|count| count.min(self.target.brokers.len() as u16))
+    }
+
+    fn compare(&mut self, topic: &TopicView) {
+        let wanted = &self.project.topics[&topic.name];
+        let (partitions, replicas) = (
+            topic.partitions.len() as u32,
+            topic
+                .partitions
+                .first()
+                .map_or(0, |first| first.replicas.len() as u16),
+        );
+        if let Some(count) = wanted.partitions.filter(|count| *count < partitions) {
+            self.note_difference(topic, &format!("has {partitions} partitions, not {count}"));
+        }
+        if let Some(count) = self.replicas(wanted).filter(|count| *count != replicas) {
+            self.note_difference(
+                topic,
+                &format!("has replication factor {replicas}, not {count}"),
+            );
+        }
+        if self.target.has_own_settings {
+            self.warnings.extend(
+                wanted
+                    .configs
+                    .iter()
+                    .filter_map(|(name, value)| check_topic_config(name, value).ok()?.note(name)),
+            );
+        }
+    }
+
+    /// `None` if there is nothing to write.
+    async fn plan_seed(
+        &mut self,
+        topic: &TopicView,
+        older_topics: &[TopicView],
+        producer: ProducerIdentity,
+    ) -> Result<Option<SeedAttempt>, Failure> {
+        let name = &topic.name;
+        let Some(seed) = self.project.seeds.get(name) else {
+            return Ok(None);
+        };
+        if seed.has_expired_records {
+            self.warnings.push(format!("retention will delete the old records in the seed of {name}; \"retention.ms\" = -1 keeps them"));
+        }
+        let is_older = older_topics.iter().any(|older| older.name == *name);
+        match self
+            .state
+            .seeds
+            .get(name)
+            .copied()
+            .filter(|state| is_older && state.topic_id == topic.id)
+        {
+            Some(state) if state.checksum == seed.checksum => {
+                return Ok((!state.is_complete).then_some(SeedAttempt::Resumed));
+            }
+            _ if !is_older || self.is_unused(name).await? => {
+                let partitions = self.project.topics[name]
+                    .partitions
+                    .unwrap_or(0)
+                    .max(topic.partitions.len() as u32);
+                self.state.seeds.insert(
+                    name.clone(),
+                    SeedState {
+                        topic_id: topic.id,
+                        producer_id: producer.id,
+                        producer_epoch: producer.epoch,
+                        partitions,
+                        checksum: seed.checksum,
+                        is_complete: false,
+                    },
+                );
+                return Ok(Some(SeedAttempt::First));
+            }
+            Some(state) if state.is_complete => {
+                self.note_difference(topic, "has an earlier version of its seed");
+            }
+            Some(_) => self.note_difference(topic, "has a part of an earlier version of its seed"),
+            None => self.note_difference(topic, "already has records, and is not seeded"),
+        }
+        Ok(None)
+    }
+
+    async fn is_unused(&self, topic: &str) -> Result<bool, Failure> {
+        let ranges = self
+            .target
+            .admin("list the offsets", async |admin| {
+                admin.ranges(topic, None).await
+            })
+            .await?;
+        Ok(ranges.values().all(|range| range.end == 0))
+    }
+
+    async fn write_seeds(
+        &mut self,
+        attempts: &BTreeMap<&str, Cell<SeedAttempt>>,
+    ) -> Result<(), Failure> {
+        self.dir.save_project_state(&self.state)?;
+        self.target
+            .admin("write the seed records", async |admin| {
+                try_join_all(attempts.iter().map(|(topic, attempt)| {
+                    self.project.seeds[*topic].write(
+                        admin,
+                        topic,
+                        self.state.seeds[*topic],
+                        attempt.replace(SeedAttempt::Resumed),
+                    )
+                }))
+                .await
+            })
+            .await?;
+        for (topic, state) in &mut self.state.seeds {
+            state.is_complete |= attempts.contains_key(topic.as_str());
+        }
+        Ok(())
+    }
+
+    fn note_difference(&mut self, topic: &TopicView, what: &str) {
+        self.warnings.push(format!(
+            "topic {} {what}; `chronik-dev reset` deletes all data and applies the file",
+            topic.name
+        ));
+    }
+}
+
+async fn wait_for_lock(dir: &ClusterDir) -> Result<File, DirectoryError> {
+    let mut attempts = tokio::time::interval(TRY_LOCK_EVERY);
+    loop {
+        if let Some(lock) = dir.try_lock_project()? {
+            return Ok(lock);
+        }
+        attempts.tick().await;
+    }
+}
+
+/// Adds the partitions and sets the configs that an existing topic lacks.
+async fn alter(admin: &ClusterAdmin, wanted: &NewTopic) -> Result<(), CallError> {
+    let (partitions, controller) = (
+        admin.topic(&wanted.name)?.partitions.len(),
+        admin.controller().await?,
+    );
+    if let Some(count) = wanted
+        .partitions
+        .filter(|count| *count as usize > partitions)
+    {
+        controller.create_partitions(&wanted.name, count).await?;
+    }
+    let mut missing: BTreeMap<_, _> = wanted
+        .configs
+        .iter()
+        .map(|(name, value)| (name.clone(), Some(value.clone())))
+        .collect();
+    if !missing.is_empty() {
+        let present = controller.topic_configs(&wanted.name).await?;
+        missing.retain(|name, value| {
+            !present.iter().any(|config| {
+                config.source == ConfigSource::Topic
+                    && config.name == *name
+                    && config.value == *value
+            })
+        });
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    controller.alter_configs(&wanted.name, missing).await
+}
+
+impl From<DirectoryError> for Failure {
+    fn from(error: DirectoryError) -> Self {
+        ControlError::of(ControlErrorCode::Precondition, &error).into()
+    }
+}

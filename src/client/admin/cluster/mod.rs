@@ -1,0 +1,232 @@
+//! Requests to a whole cluster: each goes to the leader, coordinator or controller that serves it.
+
+mod groups;
+mod records;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, ListTransactionsRequest};
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+use super::{Admin, ClusterView, CoordinatorOf, NewTopic, TopicView, topic_name};
+use crate::client::bootstrap::{self, BootstrapError};
+use crate::client::transactions::init_request;
+use crate::client::{CallError, ClientError, ErrorCode};
+use crate::model::{NodeId, NodePorts};
+
+pub use groups::GroupDescription;
+pub use records::OffsetRanges;
+
+/// Long enough to create a thousand partitions.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// About as long as an election.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// How to reach the brokers of a cluster.
+#[derive(Debug, Clone)]
+pub enum BrokerAddresses {
+    /// Some brokers. Their metadata has the addresses of the others.
+    Bootstrap(Vec<SocketAddr>),
+    /// All brokers, node 1 first. Requests pass no relay, so a verdict does not take them for the application's.
+    Direct(Vec<SocketAddr>),
+}
+
+impl BrokerAddresses {
+    /// The Kafka ports of these nodes, on loopback.
+    pub fn direct(nodes: &[NodePorts]) -> Self {
+        Self::Direct(
+            nodes
+                .iter()
+                .map(|ports| (Ipv4Addr::LOCALHOST, ports.kafka).into())
+                .collect(),
+        )
+    }
+
+    pub fn all(&self) -> &[SocketAddr] {
+        let (Self::Bootstrap(all) | Self::Direct(all)) = self;
+        all
+    }
+
+    /// Loads the metadata of all topics. Fails if no broker answers.
+    pub async fn connect(&self) -> Result<ClusterAdmin, CallError> {
+        let any = match bootstrap::any(self.all(), CALL_TIMEOUT).await {
+            Ok((any, _)) => any,
+            Err(BootstrapError::Unreachable(mut errors)) => return Err(errors.swap_remove(0)),
+            Err(other) => return Err(ClientError::unsendable(other).into()),
+        };
+        let mut view = any.metadata(None).await?;
+        if let Self::Direct(all) = self {
+            for broker in &mut view.brokers {
+                broker.addr = all.get(broker.id.position()).copied();
+            }
+        }
+        let connections = view
+            .brokers
+            .iter()
+            .map(|broker| (broker.id, OnceCell::new()))
+            .collect();
+        Ok(ClusterAdmin {
+            view,
+            any,
+            connections,
+        })
+    }
+
+    /// Runs `work` until it succeeds, each time with new metadata. Fails with an error that is not retriable, or with
+    /// the first error after `limit`.
+    pub async fn retry<T>(
+        &self,
+        limit: Duration,
+        work: impl AsyncFn(&ClusterAdmin) -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
+        let deadline = Instant::now() + limit;
+        loop {
+            match async { work(&self.connect().await?).await }.await {
+                Err(error)
+                    if (error.is_retriable()
+                        || error.code() == Some(ErrorCode::CONCURRENT_TRANSACTIONS))
+                        && Instant::now() < deadline =>
+                {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+    }
+}
+
+/// The metadata of a cluster at one moment, with connections to its brokers. After a leader has moved, methods fail
+/// with a retriable error.
+#[derive(Debug)]
+pub struct ClusterAdmin {
+    pub view: ClusterView,
+    any: Admin,
+    connections: BTreeMap<NodeId, OnceCell<Admin>>,
+}
+
+impl ClusterAdmin {
+    /// The metadata of a topic. Fails with UNKNOWN_TOPIC_OR_PARTITION if it is not listed.
+    pub fn topic(&self, name: &str) -> Result<&TopicView, CallError> {
+        self.view
+            .topic(name)
+            .ok_or_else(|| self.error(ErrorCode::UNKNOWN_TOPIC))
+    }
+
+    /// Connects to the controller. Fails if it is unknown or unreachable.
+    pub async fn controller(&self) -> Result<&Admin, CallError> {
+        self.broker(self.view.controller).await
+    }
+
+    /// Connects to the leader of a partition. Fails if it is unknown or unreachable.
+    pub async fn leader(&self, topic: &str, partition: u32) -> Result<&Admin, CallError> {
+        self.broker(self.view.leader(topic, partition)).await
+    }
+
+    /// Creates those of the topics that do not exist, with one request. Fails if the controller rejects one.
+    pub async fn create_missing(&self, mut topics: Vec<NewTopic>) -> Result<(), CallError> {
+        topics.retain(|topic| self.view.topic(&topic.name).is_none());
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let controller = self.controller().await?;
+        let request = CreateTopicsRequest::default()
+            .with_topics(topics.into_iter().map(NewTopic::into_request).collect())
+            .with_timeout_ms(controller.timeout_ms());
+        let mut results = controller.call(request).await?.topics;
+        results.retain(|result| result.error_code != ErrorCode::TOPIC_EXISTS.0);
+        results.iter().try_for_each(|result| {
+            controller.check(result.error_code, result.error_message.as_ref())
+        })
+    }
+
+    /// Deletes all topics except the internal ones. Fails if the controller rejects a deletion.
+    pub async fn delete_all_topics(&self) -> Result<(), CallError> {
+        let controller = self.controller().await?;
+        let topics = controller.metadata(None).await?.topics;
+        let names = topics
+            .iter()
+            .filter(|topic| !topic.internal)
+            .map(|topic| topic_name(&topic.name));
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(names.collect())
+            .with_timeout_ms(controller.timeout_ms());
+        let results = controller.call(request).await?.responses;
+        results.iter().try_for_each(|result| {
+            controller.check(result.error_code, result.error_message.as_ref())
+        })
+    }
+
+    /// Deletes the configs that were set for brokers while they run. Fails if a broker does not answer.
+    pub async fn delete_dynamic_configs(&self) -> Result<(), CallError> {
+        self.any.delete_dynamic_configs("").await?;
+        try_join_all(self.connections.keys().map(async |node| {
+            self.broker(Some(*node))
+                .await?
+                .delete_dynamic_configs(&node.0.to_string())
+                .await
+        }))
+        .await
+        .map(drop)
+    }
+
+    /// Aborts all open transactions by fencing their producers (KIP-98). Fails with a retriable error until they have ended.
+    pub async fn abort_transactions(&self) -> Result<(), CallError> {
+        let states = ["Ongoing", "PrepareAbort", "PrepareCommit"]
+            .map(Into::into)
+            .to_vec();
+        for coordinator in self.coordinators("__transaction_state").await? {
+            let open = coordinator
+                .call(ListTransactionsRequest::default().with_state_filters(states.clone()))
+                .await?;
+            coordinator.check(open.error_code, None)?;
+            for transaction in open.transaction_states {
+                // No setting forbids this timeout.
+                let request = init_request(&transaction.transactional_id, Duration::from_millis(1));
+                coordinator.check(coordinator.call(request).await?.error_code, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn coordinator(&self, group: &str) -> Result<&Admin, CallError> {
+        let found = self
+            .any
+            .find_coordinator(CoordinatorOf::Group, group)
+            .await?;
+        self.broker(Some(found.node)).await
+    }
+
+    /// The leaders of an internal topic. Asking all brokers would fail while one is down but still listed.
+    async fn coordinators(&self, topic: &str) -> Result<Vec<&Admin>, CallError> {
+        let Some(topic) = self.view.topic(topic) else {
+            return Ok(vec![&self.any]);
+        };
+        let leaders: BTreeSet<_> = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.leader)
+            .collect();
+        try_join_all(leaders.into_iter().map(|leader| self.broker(leader))).await
+    }
+
+    async fn broker(&self, node: Option<NodeId>) -> Result<&Admin, CallError> {
+        let known = node.and_then(|node| self.view.addr(node).zip(self.connections.get(&node)));
+        let (addr, connection) =
+            known.ok_or_else(|| self.error(ErrorCode::LEADER_NOT_AVAILABLE))?;
+        Ok(connection
+            .get_or_try_init(|| Admin::connect(addr, CALL_TIMEOUT))
+            .await?)
+    }
+
+    fn error(&self, code: ErrorCode) -> CallError {
+        CallError::Broker {
+            addr: self.any.addr(),
+            code,
+            message: None,
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Reads and writes single batches and ranges of records.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::{CALL_TIMEOUT, ClusterAdmin};
+use crate::client::admin::OffsetSpec;
+use crate::client::consumer::{FetchedPartition, Position, fetch};
+use crate::client::producer::{Acks, produce_request};
+use crate::client::{CallError, ErrorCode};
+use crate::protocol::records::Record;
+
+/// Offsets by partition.
+pub type OffsetRanges = BTreeMap<u32, Range<i64>>;
+
+impl ClusterAdmin {
+    /// Looks up an offset of a partition. Fails if its leader does not answer.
+    pub async fn offset(
+        &self,
+        topic: &str,
+        partition: u32,
+        spec: OffsetSpec,
+    ) -> Result<i64, CallError> {
+        self.leader(topic, partition)
+            .await?
+            .list_offset(topic, partition, spec)
+            .await
+    }
+
+    /// From the log start to the high watermark of a partition. Fails if its leader does not answer.
+    pub async fn range(&self, topic: &str, partition: u32) -> Result<Range<i64>, CallError> {
+        Ok(self.offset(topic, partition, OffsetSpec::Earliest).await?
+            ..self.offset(topic, partition, OffsetSpec::Latest).await?)
+    }
+
+    /// The [`Self::range`] of each partition, or `only` of one. Fails if the topic is unknown or a leader does not answer.
+    pub async fn ranges(&self, topic: &str, only: Option<u32>) -> Result<OffsetRanges, CallError> {
+        let mut ranges = OffsetRanges::new();
+        for partition in 0..self.topic(topic)?.partitions.len() as u32 {
+            if only.is_none_or(|only| only == partition) {
+                ranges.insert(partition, self.range(topic, partition).await?);
+            }
+        }
+        Ok(ranges)
+    }
+
+    /// The last `count` records in `ranges`, each with its partition, newest first. Timestamps decide between
+    /// partitions, and offsets within one. Fails if a leader does not answer.
+    pub async fn last_records(
+        &self,
+        topic: &str,
+        ranges: &OffsetRanges,
+        count: usize,
+    ) -> Result<Vec<(u32, Record)>, CallError> {
+        let mut newest = Vec::new();
+        for (partition, range) in ranges {
+            let mut sort_time = i64::MAX;
+            for record in self
+                .read_backwards(topic, *partition, range.clone(), count)
+                .await?
+            {
+                sort_time = sort_time.min(record.timestamp);
+                newest.push((sort_time, *partition, record));
+            }
+            newest.sort_by_key(|(time, partition, record)| {
+                std::cmp::Reverse((*time, record.offset, *partition))
+            });
+            newest.truncate(count);
+        }
+        Ok(newest
+            .into_iter()
+            .map(|(_, partition, record)| (partition, record))
+            .collect())
+    }
+
+    /// The sequence number after the last batch of a producer in a partition; 0 without one. Reads the whole log, and
+    /// fails if its leader does not answer.
+    pub async fn next_sequence(
+        &self,
+        topic: &str,
+        partition: u32,
+        producer_id: i64,
+    ) -> Result<i32, CallError> {
+        let (mut unread, mut next) = (self.range(topic, partition).await?, 0);
+        while !unread.is_empty() {
+            let fetched = self.fetch(topic, partition, unread.start).await?;
+            let last = fetched
+                .batches
+                .iter()
+                .rfind(|batch| batch.producer_id == producer_id);
+            next = last.map_or(next, |batch| {
+                batch.base_sequence + batch.last_offset_delta + 1
+            });
+            unread.start = fetched.next;
+        }
+        Ok(next)
+    }
+
+    /// Writes one encoded batch with `acks=all`. Fails if the leader rejects it or does not answer.
+    pub async fn append(&self, topic: &str, partition: u32, batch: Bytes) -> Result<(), CallError> {
+        let leader = self.leader(topic, partition).await?;
+        let response = leader
+            .call(produce_request(
+                topic,
+                [(partition, batch)],
+                Acks::All,
+                CALL_TIMEOUT,
+            ))
+            .await?;
+        let result = leader.only(leader.only(response.responses)?.partition_responses)?;
+        leader.check(result.error_code, result.error_message.as_ref())
+    }
+
+    /// Transaction markers and compaction leave offsets without a record, so this reads ever larger ranges.
+    async fn read_backwards(
+        &self,
+        topic: &str,
+        partition: u32,
+        mut unread: Range<i64>,
+        count: usize,
+    ) -> Result<Vec<Record>, CallError> {
+        let (mut records, mut step) = (Vec::new(), count as i64);
+        while records.len() < count && !unread.is_empty() {
+            let start = unread.start.max(unread.end - step);
+            let (mut part, mut offset) = (Vec::new(), start);
+            while offset < unread.end {
+                let fetched = self.fetch(topic, partition, offset).await?;
+                part.extend(
+                    fetched
+                        .records
+                        .into_iter()
+                        .filter(|record| record.offset < unread.end),
+                );
+                offset = fetched.next;
+            }
+            records.extend(part.into_iter().rev());
+            (unread.end, step) = (start, step.saturating_mul(2));
+        }
+        Ok(records)
+    }
+
+    /// `offset` must be below the high watermark.
+    async fn fetch(
+        &self,
+        topic: &str,
+        partition: u32,
+        offset: i64,
+    ) -> Result<FetchedPartition, CallError> {
+        let leader = self.leader(topic, partition).await?;
+        let fetched = leader
+            .only(fetch(&leader.connection, topic, &[Position { partition, offset }]).await?)?;
+        // A new leader may not know the high watermark yet.
+        let no_progress = (fetched.next <= offset).then_some(ErrorCode::LEADER_NOT_AVAILABLE);
+        leader.check(fetched.error.or(no_progress).map_or(0, |code| code.0), None)?;
+        Ok(fetched)
+    }
+}

@@ -1,0 +1,57 @@
+//! What the failure detector publishes about the peers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use crate::model::{BootId, NodeId, Voters};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerState {
+    /// Both control streams are open: this node's to the peer and the peer's to this node.
+    pub linked: bool,
+    /// False once the detector has marked the peer as down; true at the start.
+    pub alive: bool,
+    /// For a peer that is down without having announced a shutdown: the time of its last ping.
+    pub failed_at: Option<Instant>,
+    /// `None` before the peer's first HELLO.
+    pub boot: Option<BootId>,
+    /// The nodes whose pings the peer receives, as of its last ping; includes the peer itself.
+    pub receives_from: BTreeSet<NodeId>,
+    /// The nodes that the peer reaches in both directions, as of its last ping; includes the peer
+    /// itself. Empty before its first ping.
+    pub reaches: BTreeSet<NodeId>,
+    /// The peer has announced that it is shutting down.
+    pub leaving: bool,
+    /// Why `linked` is false.
+    pub reason: Option<String>,
+}
+
+/// The detector's state of all peers. Each change replaces the whole table.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PeerTable {
+    /// Contains all other nodes of the cluster from the start.
+    pub peers: BTreeMap<NodeId, PeerState>,
+}
+
+impl PeerTable {
+    /// Whether this node (`me`) and `node` receive each other's pings.
+    ///
+    /// A Raft request needs both directions: one for the request and one for its response.
+    pub fn reaches(&self, me: NodeId, node: NodeId) -> bool {
+        let receives_me = |peer: &PeerState| peer.alive && peer.receives_from.contains(&me);
+        node == me || self.peers.get(&node).is_some_and(receives_me)
+    }
+
+    /// Whether a node is running, according to its own pings or to a peer that receives them.
+    pub fn is_up(&self, node: NodeId) -> bool {
+        let receives_node = |peer: &PeerState| peer.alive && peer.receives_from.contains(&node);
+        self.peers.get(&node).is_some_and(|peer| peer.alive)
+            || self.peers.values().any(receives_node)
+    }
+
+    /// Whether this node (`me`) reaches a majority of the voters, itself included. Without a
+    /// majority it can neither commit entries nor know what other nodes have committed.
+    pub fn reaches_majority(&self, me: NodeId, voters: &Voters) -> bool {
+        voters.have_majority(|voter| self.reaches(me, voter))
+    }
+}

@@ -1,0 +1,104 @@
+//! The records and consumer groups for the browser page. They are read with Kafka requests, so they need no index.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::SearchApi;
+use super::error::ErrorResponse;
+use crate::client::admin::{BrokerAddresses, ClusterAdmin};
+use crate::client::json_record::to_json;
+use crate::client::{CallError, ErrorCode};
+use crate::protocol::records::Record;
+
+const PAGE_RECORDS: usize = 50;
+/// A page shows this many bytes of a record, so that large ones do not freeze the browser.
+const SHOWN_BYTES: usize = 64 << 10;
+const SHOWN_HEADERS: usize = 100;
+
+/// `from` and `before` limit the offsets of partitions, as in `0:17,2:40`.
+#[derive(Debug, Deserialize)]
+pub struct RecordsQuery {
+    topic: String,
+    partition: Option<u32>,
+    #[serde(default)]
+    from: String,
+    #[serde(default)]
+    before: String,
+}
+
+/// Responds with the last 50 `records` within the limits, newest first, and with the offset `ranges` of the partitions.
+/// The status is 404 for an unknown topic, and 503 while a partition has no leader.
+pub async fn records(State(api): State<SearchApi>, Query(query): Query<RecordsQuery>) -> Response {
+    respond(async {
+let admin = connect(&api).await?;
+let ranges = admin.ranges(&query.topic, query.partition).await?;
+let (mut wanted, from, before) = (ranges.clone(), offsets(&query.from), offsets(&query.before));
+for (partition, range) in &mut wanted {
+range.start = range.start.max(from.get(partition).copied().unwrap_or(0));
+range.end = range.end.min(before.get(partition).copied().unwrap_or(i64::MAX)); }
+let records = admin.last_records(&query.topic, &wanted, PAGE_RECORDS).await?;
+let is_full = records.len() == PAGE_RECORDS;
+let records: Value = records.into_iter().map(|(partition, record)| shortened(partition, record)).collect();
+Ok(json!({ "id": admin.topic(&query.topic)?.id, "ranges": ranges, "records": records, "full": is_full })) }.await)
+}
+
+/// Responds with all consumer groups and their lag. The status is 503 while a coordinator is unavailable.
+pub async fn groups(State(api): State<SearchApi>) -> Response {
+    respond(async { Ok(json!(connect(&api).await?.groups().await?)) }.await)
+}
+
+async fn connect(api: &SearchApi) -> Result<ClusterAdmin, CallError> {
+    BrokerAddresses::direct(&api.search.cluster.spec().all_ports)
+        .connect()
+        .await
+}
+
+fn respond(result: Result<Value, CallError>) -> Response {
+    let (status, reason) = match result {
+        Ok(body) => return Json(body).into_response(),
+        Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC) => {
+            (StatusCode::NOT_FOUND, "there is no such topic".to_owned())
+        }
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+    };
+    (
+        status,
+        Json(ErrorResponse::new(status, "kafka_exception", reason).body()),
+    )
+        .into_response()
+}
+
+fn offsets(list: &str) -> BTreeMap<u32, i64> {
+    list.split(',')
+        .filter_map(|pair| pair.split_once(':'))
+        .filter_map(|(partition, offset)| partition.parse().ok().zip(offset.parse().ok()))
+        .collect()
+}
+
+fn shortened(partition: u32, mut record: Record) -> Value {
+    let (mut left, mut is_cut) = (SHOWN_BYTES, record.headers.len() > SHOWN_HEADERS);
+    record.headers.truncate(SHOWN_HEADERS);
+    let headers = record
+        .headers
+        .iter_mut()
+        .flat_map(|(key, value)| std::iter::once(key).chain(value));
+    for bytes in record
+        .key
+        .iter_mut()
+        .chain(headers)
+        .chain(&mut record.value)
+    {
+        is_cut |= bytes.len() > left;
+        bytes.truncate(str::from_utf8(bytes).map_or(left, |text| text.floor_char_boundary(left)));
+        left -= bytes.len();
+    }
+    let mut object = to_json(partition, &record);
+    object["cut"] = is_cut.into();
+    object
+}

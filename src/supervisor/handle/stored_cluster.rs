@@ -1,0 +1,61 @@
+//! Finds and deletes the directory of a cluster, without its supervisor.
+
+use std::path::Path;
+
+use crate::model::ClusterSpec;
+use crate::supervisor::api::{ClusterName, ControlError, ControlErrorCode, Problem};
+use crate::supervisor::state_dir::user_dirs::UserDirs;
+use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
+
+/// The stored spec of a cluster, running or not. Fails if the cluster does not exist, or its spec is
+/// unreadable.
+pub fn locate(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, ControlError> {
+    let dir = find_dir(user_dirs, name)?;
+    let spec = dir.load_spec();
+    let spec = spec.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
+    spec.ok_or_else(|| no_cluster(name))
+}
+
+/// Deletes a stopped cluster with all its data. If only the log of its supervisor is left, deletes the log.
+/// Fails if the cluster is running, does not exist, or cannot be removed.
+pub fn wipe(user_dirs: &UserDirs, name: &ClusterName) -> Result<(), ControlError> {
+    if find(user_dirs, name).is_none() {
+        let removed = std::fs::remove_file(user_dirs.supervisor_log(name));
+        return removed.map_err(|_none| no_cluster(name));
+    }
+    let refused = |error| ControlError::of(ControlErrorCode::Precondition, &error);
+    match take_existing(user_dirs, name) {
+        Ok(Some(ClaimResult::Taken(claimed))) => claimed.wipe_with_log().map_err(refused),
+        Ok(None) => Ok(()),
+        Ok(Some(ClaimResult::Busy(dir))) => {
+            Err(locked(name, dir.path(), "the cluster is still running"))
+        }
+        Err(error) => Err(refused(error)),
+    }
+}
+
+pub(super) fn find_dir(
+    user_dirs: &UserDirs,
+    name: &ClusterName,
+) -> Result<ClusterDir, ControlError> {
+    find(user_dirs, name).ok_or_else(|| no_cluster(name))
+}
+
+fn no_cluster(name: &ClusterName) -> ControlError {
+    let message = format!("there is no cluster {name}");
+    ControlError::new(ControlErrorCode::NoCluster, message)
+        .with_problem(name.as_str(), Problem::NoCluster)
+}
+
+pub(super) fn not_running(name: &ClusterName) -> ControlError {
+    let message = format!("cluster {name} is not running");
+    ControlError::new(ControlErrorCode::NotRunning, message)
+        .with_problem(name.as_str(), Problem::NotRunning)
+}
+
+pub(super) fn locked(name: &ClusterName, directory: &Path, why: &str) -> ControlError {
+    let message = format!("the directory of cluster {name} is locked: {why}");
+    ControlError::new(ControlErrorCode::Locked, message)
+        .fact(format!("directory: {}", directory.display()))
+        .with_problem(name.as_str(), Problem::Locked(directory.to_owned()))
+}

@@ -1,0 +1,89 @@
+//! `group`, and the options of `topic`, `produce` and `consume` that users know from rpk and kcat.
+
+use serde_json::json;
+
+use crate::support::user::User;
+use crate::support::wait::until;
+
+fn with_ten_orders() -> User {
+    let user = User::new();
+    user.up(&[]);
+    user.script(r#"chronik-dev topic create orders -p 2; seq 10 | sed 's/.*/{"value": &, "timestamp": &}/' | chronik-dev produce orders --format json"#);
+    user
+}
+
+#[tokio::test]
+async fn the_group_commands_show_lag_and_change_only_groups_without_members() {
+    let user = with_ten_orders();
+    user.script("chronik-dev consume orders -g billing --from-beginning -n 3; chronik-dev kill leader:orders/0");
+    until("the lag is known", async || {
+        let groups = user.data(&["group", "list"]);
+        (groups[0]["lag"].as_i64() > Some(0))
+            .then_some(())
+            .ok_or(groups.to_string())
+    })
+    .await;
+    for (to, lag) in [("end", 0), ("4", 2), ("@8", 3), ("start", 10)] {
+        assert_eq!(
+            user.data(&["group", "reset", "billing", "--topic", "orders", "--to", to])["lag"],
+            lag,
+            "{to}"
+        );
+    }
+    user.script("chronik-dev group delete billing");
+    user.expect("chronik-dev group describe billing", 5, "no group");
+
+    let mut consumer = user.spawn(&["consume", "orders", "-g", "billing", "--from-beginning"]);
+    consumer.stdout.next().unwrap().unwrap();
+    assert_eq!(
+        user.data(&["group", "describe", "billing"])["members"][0]["assignment"],
+        json!({ "orders": [0, 1] })
+    );
+    user.expect("chronik-dev group delete billing", 5, "has 1 member");
+    user.expect(
+        "chronik-dev group reset billing --to end",
+        5,
+        "has 1 member",
+    );
+}
+
+#[test]
+fn the_consume_command_prints_the_last_records_until_the_topic_is_emptied() {
+    let user = with_ten_orders();
+    assert_eq!(
+        user.script("chronik-dev consume orders --last 3 | sort -n"),
+        "8\n9\n10\n"
+    );
+    assert_eq!(
+        user.script("chronik-dev consume orders -o -1 | sort -n"),
+        "9\n10\n"
+    );
+    assert_eq!(
+        user.script("chronik-dev topic truncate orders; chronik-dev consume orders --last 3"),
+        ""
+    );
+}
+
+#[test]
+fn the_produce_command_plays_back_the_json_output_of_the_consume_command() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    user.script("chronik-dev topic create a; chronik-dev topic create a b --if-not-exists");
+    user.script(
+        r"printf 'k:\377\000\ngone:\n' | chronik-dev produce a -K : -Z -H h=v --timestamp 5",
+    );
+    user.script("chronik-dev consume a -o 0 --format json | chronik-dev produce b --format json");
+    let [first, copy] =
+        ["a", "b"].map(|topic| user.data(&["consume", topic, "-o", "0"])["messages"].take());
+    assert_eq!(first, copy);
+    assert_eq!(copy[0]["value_base64"], "/wA=");
+    assert_eq!(
+        copy[1],
+        json!({ "partition": 0, "offset": 1, "timestamp": 5, "key": "gone", "value": null, "headers": [{ "key": "h", "value": "v" }] })
+    );
+    user.expect(
+        r#"printf '{"value": 1}\nx\n{"value": 3}\n' | chronik-dev produce b --format json"#,
+        2,
+        "1 message acked before it",
+    );
+}

@@ -1,0 +1,214 @@
+//! The project file with `up`, `run`, `reset` and `init`.
+
+use std::time::Duration;
+
+use chronik_dev::client::admin::{Admin, CoordinatorOf};
+use chronik_dev::client::transactions::init_request;
+use kafka_protocol::messages::{AddOffsetsToTxnRequest, ListTransactionsRequest, TransactionalId};
+use nix::sys::signal::Signal;
+
+use crate::support::cluster::SOON;
+use crate::support::user::{Foreground, User, base};
+use crate::support::wait::until;
+
+const ORDERS: &str = "[topics.orders]\npartitions = 2\nseed = 'orders.jsonl'\n";
+const VALUES: &str = "chronik-dev consume orders --from-beginning | sort -n";
+
+/// A project whose seed has the numbers from 1 to `records`.
+fn project(keys: &str, records: u32) -> User {
+    let user = User::new();
+    user.file("chronik.toml", &format!("port_base = {}\n{keys}", base()));
+    user.script(&format!(
+        r#"seq {records} | sed 's/.*/{{"value": &}}/' > orders.jsonl"#
+    ));
+    user
+}
+
+#[test]
+fn repeating_the_up_command_adds_what_is_missing_and_seeds_once() {
+    let user = project(ORDERS, 3);
+    user.script("mkdir sub; cd sub; chronik-dev up -d & chronik-dev up -d; wait $!");
+    user.script("echo 4 | chronik-dev produce orders; chronik-dev down");
+    user.file(
+        "chronik.toml",
+        &format!(
+            "{}config.retention.ms = -1\n[topics.invoices]",
+            ORDERS.replace('2', "3")
+        ),
+    );
+    user.expect("chronik-dev up -d", 0, "/_ui");
+    user.expect("chronik-dev topic describe orders", 0, "retention.ms=-1");
+    user.expect("chronik-dev topic list", 0, "invoices");
+
+    user.file("chronik.toml", ORDERS);
+    user.expect("chronik-dev up -d", 0, "has 3 partitions, not 2");
+    user.file("orders.jsonl", r#"{"value": "other"}"#);
+    user.expect("chronik-dev up -d", 0, "earlier version of its seed");
+    assert_eq!(user.script(VALUES), "1\n2\n3\n4\n");
+}
+
+#[tokio::test]
+async fn a_seed_continues_without_duplicates_after_the_cluster_was_killed() {
+    // Each batch has one record, so the seed takes long enough for the kill.
+    let user = project(
+        &format!("name = 'dev'\nnodes = 1\n{ORDERS}config.max.message.bytes = 100"),
+        8000,
+    );
+    let mut up = user.command(&["up"]);
+    up.current_dir(user.path(""));
+    let mut up = Foreground::spawn(up);
+    until("the seed has begun", async || {
+        let topic = user.json(&["topic", "describe", "orders"]).1;
+        (topic["data"]["partitions"][0]["log_end"].as_i64() > Some(10))
+            .then_some(())
+            .ok_or(topic.to_string())
+    })
+    .await;
+    up.signal(Signal::SIGKILL);
+    up.child.wait().unwrap();
+    assert!(up.stdout.next().is_none(), "READY came before the kill");
+
+    user.script("chronik-dev up -d");
+    assert_eq!(user.script(VALUES), user.script("seq 8000"));
+}
+
+#[test]
+fn a_mistake_in_a_seed_is_reported_before_anything_starts() {
+    let user = project(ORDERS, 2);
+    user.script(r#"echo '{"vaule": 3}' >> orders.jsonl"#);
+    user.expect(
+        "chronik-dev up -d",
+        2,
+        r#"line 3: unknown key "vaule"; did you mean value?"#,
+    );
+    user.expect("chronik-dev status", 6, "error");
+}
+
+#[test]
+fn nodes_listen_on_the_consecutive_ports_of_the_file() {
+    let (user, port) = (User::new(), base().parse::<u16>().unwrap());
+    user.file(
+        "chronik.toml",
+        &format!("ports = {:?}", [port, port + 1, port + 2]),
+    );
+    let bootstrap = format!(
+        "127.0.0.1:{port},127.0.0.1:{},127.0.0.1:{}",
+        port + 1,
+        port + 2
+    );
+    user.expect(
+        "chronik-dev run -- printenv BOOTSTRAP_SERVERS",
+        0,
+        &bootstrap,
+    );
+}
+
+#[test]
+fn options_override_variables_and_variables_override_the_file() {
+    let user = project("nodes = 1", 0);
+    user.expect("chronik-dev up --dry-run", 0, "1 nodes");
+    user.expect("CHRONIK_NODES=2 chronik-dev up --dry-run", 0, "2 nodes");
+    user.expect(
+        "CHRONIK_NODES=2 chronik-dev up --dry-run --nodes 3",
+        0,
+        "3 nodes",
+    );
+}
+
+#[test]
+fn neither_a_test_nor_another_project_resets_the_stored_cluster() {
+    let user = project(&format!("name = 'shop'\nnodes = 1\n{ORDERS}"), 1);
+    user.script("chronik-dev up -d; echo 2 | chronik-dev produce orders; mkdir other; cp chronik.toml orders.jsonl other");
+    assert_eq!(
+        user.script(&format!(
+            "chronik-dev run --port-base {} -- sh -c 'chronik-dev reset && {VALUES}'",
+            base()
+        )),
+        "1\n"
+    );
+    for command in ["up -d", "reset", "reset --cluster shop", "down --wipe"] {
+        user.expect(
+            &format!("cd other; chronik-dev {command}"),
+            5,
+            "belongs to another project",
+        );
+    }
+    assert_eq!(user.script(VALUES), "1\n2\n");
+}
+
+#[tokio::test]
+async fn the_reset_command_removes_records_topics_groups_and_transactions() {
+    let user = project(&format!("name = 'dev'\nnodes = 1\n{ORDERS}"), 2);
+    user.script(
+        "chronik-dev up -d; chronik-dev topic create extra; echo 3 | chronik-dev produce orders",
+    );
+    user.script("chronik-dev group reset billing --to end --topic orders");
+    let address = user.data(&["status"])["bootstrap"]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
+    let broker = Admin::connect(address, SOON).await.unwrap();
+    until("a transaction is open", async || {
+        begin_transaction(&broker)
+            .await
+            .map_err(|error| error.to_string())
+    })
+    .await;
+
+    user.script("chronik-dev reset");
+    assert_eq!(user.script(VALUES), "1\n2\n");
+    user.expect("chronik-dev group list", 0, "no groups");
+    user.expect("chronik-dev topic describe extra", 5, "no topic");
+    let transactions = broker
+        .call(ListTransactionsRequest::default())
+        .await
+        .unwrap()
+        .transaction_states;
+    assert_eq!(transactions[0].transaction_state.as_str(), "Empty");
+}
+
+async fn begin_transaction(broker: &Admin) -> Result<(), Box<dyn std::error::Error>> {
+    let id = TransactionalId("t".into());
+    broker
+        .find_coordinator(CoordinatorOf::TransactionalId, "t")
+        .await?;
+    let producer = broker
+        .call(init_request(&id, Duration::from_mins(10)))
+        .await?;
+    let add = AddOffsetsToTxnRequest::default()
+        .with_transactional_id(id)
+        .with_producer_id(producer.producer_id)
+        .with_producer_epoch(producer.producer_epoch)
+        .with_group_id(chronik_dev::client::admin::group_id("billing"));
+    match broker.call(add).await?.error_code {
+        0 => Ok(()),
+        code => Err(format!("error {code}").into()),
+    }
+}
+
+#[test]
+fn the_init_command_writes_a_valid_file_and_overwrites_nothing() {
+    let user = User::new();
+    user.script("chronik-dev init; chronik-dev up --dry-run; echo mine > chronik.toml");
+    user.expect("chronik-dev init", 5, "exists");
+    assert_eq!(user.script("cat chronik.toml"), "mine\n");
+}
+
+#[test]
+fn the_init_command_imports_compose_and_properties_files() {
+    let user = User::new();
+    for name in ["compose.yml", "server.properties"] {
+        let file = format!("{}/tests/corpus/setups/{name}", env!("CARGO_MANIFEST_DIR"));
+        insta::assert_snapshot!(
+            name,
+            user.script(&format!(
+                "chronik-dev init --from '{file}'; cat chronik.toml"
+            ))
+        );
+        user.script(&format!(
+            "chronik-dev run --port-base {} -- true; rm chronik.toml",
+            base()
+        ));
+    }
+}

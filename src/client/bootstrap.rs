@@ -60,11 +60,9 @@ async fn parse_one(word: &str) -> Result<SocketAddr, BootstrapError> {
     resolve(host, port).await.ok_or_else(wrong)
 }
 
-/// Connects to one of the `bootstrap` brokers. Returns the connection and the broker's cluster metadata, without
-/// topics. `timeout` applies to each broker.
-///
-/// Prefers a broker that knows the controller, but waits only briefly ([`SLOW`]) for one after another broker has
-/// answered. Fails if the list is empty or no broker answers.
+/// Connects to one of the `bootstrap` brokers, preferring one that knows the controller. Returns the connection and
+/// that broker's cluster metadata, without topics. `timeout` applies to each broker. Fails if the list is empty or no
+/// broker responds.
 pub async fn any(
     bootstrap: &[SocketAddr],
     timeout: Duration,

@@ -77,8 +77,9 @@ fn even_if_null<'a, D: serde::Deserializer<'a>>(
 }
 
 impl InputRecord {
-    /// Reads a JSON object. A key or value that is neither a string nor null stands for its JSON text. Fails on
-    /// invalid JSON or base64, an unknown field, or a missing value.
+    /// Parses a record from a JSON object such as `{"key": "k1", "value": "v1"}`. If the record's key or value is a
+    /// number, boolean, array or object, its JSON text is used as the bytes. Fails on invalid JSON or base64, an
+    /// unknown field, a missing value, or a timestamp below -1.
     pub fn from_json(line: &[u8]) -> serde_json::Result<Self> {
         if !line.trim_ascii_start().starts_with(b"{") {
             return Err(Error::custom(
@@ -104,8 +105,12 @@ impl InputRecord {
         })
     }
 
-    /// Chooses the record's own partition, else that of its key, else one in turn by `number`, its position in the
-    /// input. The result is not below `partitions` only if a handwritten record names such a partition.
+    /// Chooses this record's partition in a topic with `partitions` partitions. Uses the partition that the record
+    /// names, or else the hash of its key. A record with neither is assigned round-robin by `number`, its position in
+    /// the input.
+    ///
+    /// A named partition that does not exist is returned unchanged, unless the record is output of the `consume`
+    /// command. In that case it is ignored, because the source topic may have had more partitions.
     pub fn choose_partition(&self, number: u64, partitions: u32) -> u32 {
         match (self.partition, &self.key) {
             (Some(partition), _) if partition < partitions || !self.is_copy => partition,

@@ -52,11 +52,11 @@ impl Settings {
         Self::parse_for(&Engine::Own, words)
     }
 
-    /// Parses `KEY=VALUE` settings for the broker implementation `engine`. For the built-in broker, fails on a word
-    /// without `=`, an unknown key or an invalid value.
+    /// Parses broker settings for `engine`. `words` is a list of `KEY=VALUE` settings that was split at commas. A value
+    /// may itself contain commas, so a word without `=` continues the previous value.
     ///
-    /// An external broker's values may contain commas, so a word without `=` continues the previous value. Parsing then
-    /// fails only if the first word has no `=`, or the broker accepts no settings.
+    /// Fails if the first word has no `=`, or the engine accepts no settings. For the built-in engine, also fails on an
+    /// unknown key or an invalid value.
     pub fn parse_for<'a>(
         engine: &Engine,
         words: impl IntoIterator<Item = &'a str>,
@@ -91,7 +91,9 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The settings that a new cluster of this engine stores, because its defaults differ from those of older clusters.
+    /// Returns the settings to store when a cluster is created: the current default of `num.partitions`, if `engine`
+    /// supports chronik-dev's settings. It must be stored, because a cluster without it gets the default of earlier
+    /// chronik-dev versions.
     pub fn of_new_cluster(engine: &Engine) -> Self {
         let partitions = (
             "num.partitions".to_owned(),
@@ -132,7 +134,7 @@ impl Settings {
             .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// One sentence for each setting that `engine` accepts but does not apply in full.
+    /// Returns a message for the user about each of these settings that `engine` ignores or caps.
     pub fn notes(&self, engine: &Engine) -> impl Iterator<Item = String> {
         self.iter()
             .filter(|_| engine.has(Capability::OwnSettings))
@@ -173,8 +175,8 @@ impl Settings {
         self.number("num.partitions", defaults::EARLIER_NUM_PARTITIONS)
     }
 
-    /// Replication factor of a new topic. If not set, this is the default, or `nodes` (the
-    /// cluster's size) if that is smaller.
+    /// Returns the replication factor of a new topic: the setting `default.replication.factor`. If that is not set,
+    /// returns 3, capped at `nodes`, the number of nodes in the cluster.
     pub fn replication_factor(&self, nodes: usize) -> usize {
         let default = defaults::REPLICATION_FACTOR.min(nodes);
         self.number("default.replication.factor", default)

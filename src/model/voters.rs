@@ -55,7 +55,8 @@ impl Voters {
         })
     }
 
-    /// The smallest number of voters that can be a majority.
+    /// The number of voters that form a majority. During a membership change, the old and the new voters each have such
+    /// a number, and this is the smaller one.
     pub fn smallest_majority(&self) -> usize {
         let majorities = self
             .configurations

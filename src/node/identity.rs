@@ -59,8 +59,8 @@ impl StoredIndex {
         })
     }
 
-    /// Returns the metadata log index that was last stored, without reading the file. Returns 0 if none was ever
-    /// stored.
+    /// Returns the metadata log index that was last stored on disk, or 0 if none was. The value is cached, so this does
+    /// no I/O.
     pub fn get(&self) -> u64 {
         self.index.load(Ordering::Acquire)
     }

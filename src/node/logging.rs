@@ -25,7 +25,7 @@ pub fn name_partition(id: GroupId, topic: &str) {
     partition_names().insert(id.to_string(), format!("{topic}/{}", id.partition));
 }
 
-/// Removes the name that log lines show for this partition.
+/// Removes the partition `id` from the table that logging uses to show partition names in place of Raft group ids.
 pub fn forget_partition(id: GroupId) {
     partition_names().remove(&id.to_string());
 }

@@ -5,8 +5,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::error::FatalError;
 
-/// Asks the kernel to end this process when its parent exits, on platforms that support it. Does nothing if `parent` is
-/// `None`. Fails if the request fails, or if the process `parent` has already exited.
+/// Makes the kernel end this process when its parent exits, on platforms that support it. `parent` is the parent's pid;
+/// with `None`, nothing is done. Fails if the system call fails or the parent has already exited.
 pub fn bind_to_parent(parent: Option<u32>) -> Result<(), FatalError> {
     let Some(parent) = parent else { return Ok(()) };
     crate::platform::die_with_parent().map_err(|error| {
@@ -30,8 +30,8 @@ pub enum ShutdownRequest {
     Immediate,
 }
 
-/// Waits for SIGTERM, SIGINT or, if the node has a parent, the end of stdin. Fails if a signal
-/// handler cannot be installed.
+/// Waits for a request to shut down: SIGTERM, SIGINT or, if a supervisor started the node (`has_parent`), the end of
+/// stdin. Fails if a signal handler cannot be installed.
 pub async fn wait_for_shutdown(has_parent: HasParent) -> std::io::Result<ShutdownRequest> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

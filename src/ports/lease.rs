@@ -74,11 +74,11 @@ impl PortLease {
         &self.plan
     }
 
-    /// Reserves a port on `ip` for each node's Kafka relay, and returns the ports. Fails if a port is taken or
-    /// `ip` is not a local address.
+    /// Reserves a port on `ip` for each node's Kafka relay, and returns the ports. Fails if a port is taken or `ip` is
+    /// not a local address.
     ///
-    /// A relay uses its node's port number unless the two would collide. So if `ip` is 127.0.0.1, the kernel chooses a
-    /// free port. If it is 0.0.0.0, a fixed offset is added to the node's port.
+    /// A relay gets the same port number as its node, except on the two addresses where they would collide. On
+    /// 127.0.0.1 it gets any free port, and on 0.0.0.0 the node's port plus `WILDCARD_PORT_OFFSET`.
     pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
         let ports = self.plan.0.iter().map(|node| {
             let wanted = match ip {

@@ -182,10 +182,11 @@ fn socket(family: Family) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Waits for a connection on any of the listeners. After an error it pauses, then retries.
+/// Waits for a connection on any of `listeners`. After an error, such as a lack of file descriptors, it pauses and
+/// retries.
 ///
-/// Accepting fails while no file descriptor is free. Whenever the caller closes a connection, it
-/// should drop this future and call again, so that the freed descriptor is used without the pause.
+/// Closing a connection frees a descriptor, so the caller should then drop this future and call again to skip the
+/// pause.
 pub async fn accept(listeners: &[TcpListener]) -> (TcpStream, SocketAddr) {
     loop {
         let accepted = std::future::poll_fn(|cx| {

@@ -74,8 +74,8 @@ impl PortLayout {
         Some(*self.engine.file()?.fixed_ports.get(&service)?.get_ref())
     }
 
-    /// Returns whether `plan` uses a port that should be avoided because it belongs to a stopped cluster. Ignores ports
-    /// that the broker implementation hardcodes.
+    /// Returns whether `plan` uses a port that belongs to a stopped cluster. Ignores ports that the engine hardcodes,
+    /// because choosing another base port cannot change them.
     pub fn has_avoided_port(&self, plan: &PortPlan) -> bool {
         let mut ports = plan.0.iter().flat_map(NodePorts::services);
         ports.any(|(service, port)| {
@@ -83,7 +83,8 @@ impl PortLayout {
         })
     }
 
-    /// Whether a plan from another base has another port in place of this one.
+    /// Whether this `port` of `service` changes with the base port (`--port-base`). False for a port that is configured
+    /// explicitly.
     pub fn moves_with_base(&self, service: Service, port: u16) -> bool {
         self.fixed(service).is_none() && !self.kafka.contains(&port)
     }

@@ -162,11 +162,10 @@ pub fn is_listening(port: u16) -> bool {
     }
 }
 
-/// Waits until the Kafka ports of exited nodes are closed. `exited` lists those nodes with their ports. Fails after
-/// [`CLOSE_TIMEOUT`].
+/// Waits until the Kafka ports of exited nodes are closed. An external broker, such as one in a container, can keep its
+/// port open after the command that started it has exited.
 ///
-/// An external broker can outlive the command that started it. In a container, for example, the broker does not get the
-/// signals sent to that command.
+/// `exited` returns the Kafka port of each exited node. Fails if a port is still open after [`CLOSE_TIMEOUT`].
 pub async fn wait_until_ports_close(
     cluster: &str,
     exited: impl Fn() -> BTreeMap<NodeId, u16>,

@@ -38,11 +38,11 @@ fn system(doing: &'static str) -> impl FnOnce(io::Error) -> StartError {
     move |source| StartError::System { doing, source }
 }
 
-/// Starts a cluster and supervises it until it stops. Must be called on the main thread. Fails if the async runtime,
-/// the directory, the ports or the network relays cannot be set up.
+/// Starts a cluster and supervises it until it stops. Must be called on the main thread, because nodes die with the
+/// thread that spawned them. Fails if the async runtime or the cluster's directory, ports or relays cannot be set up.
 ///
-/// `listen` consumes the cluster's events, and this function waits for it to finish. `launcher` is a future that
-/// signals the exit of the launching process. The cluster stops when it completes.
+/// `listen` consumes the cluster's events, and is awaited before this function returns. The future `launcher` should
+/// complete when the launching process exits; the cluster then stops.
 pub fn supervise<L, W>(
     user_dirs: &UserDirs,
     spawner: Spawner,
@@ -71,11 +71,11 @@ where
     })
 }
 
-/// Runs the cluster that `request` describes until it is stopped. This is the async part of [`supervise`]. The cluster
-/// also stops when `launcher` completes, which signals that the launching process has exited.
+/// Starts the cluster that `request` describes, and supervises it until it stops. `launcher` is a future that completes
+/// when the launching process exits, which also stops the cluster.
 ///
-/// Fails if the signal handlers, the cluster's directory, the ports or the relays cannot be set up. Also fails if an
-/// ephemeral cluster's directory cannot be removed.
+/// Fails if the signal handlers, the cluster's directory, the ports or the relays cannot be set up. Also fails if a
+/// temporary cluster's directory cannot be removed after the stop.
 pub async fn run(
     user_dirs: &UserDirs,
     spawner: Spawner,

@@ -48,7 +48,8 @@ pub struct Args {
     target: TargetArgs,
 }
 
-/// Parses `all` or `1`. As in Kafka, -1 also means `all`.
+/// Returns the command-line parser for a producer's `acks` setting. It accepts `1`, `all`, and `-1` as an alias of
+/// `all`.
 pub fn acks_words() -> impl TypedValueParser<Value = Acks> {
     let words = [
         PossibleValue::new("all").alias("-1"),

@@ -53,8 +53,9 @@ pub struct Args {
     cluster: ClusterNameArgs,
 }
 
-/// Lists the Raft groups that cannot elect a leader, and repairs them with `--accept-loss`. Fails if the
-/// cluster is not running, a needed node is down, or the groups do not recover.
+/// Runs the `repair` command, which lists the Raft groups that cannot elect a leader. If `--accept-loss` is given, also
+/// repairs them, which may lose records. Fails if the cluster is not running. A repair also fails if a node is down and
+/// not named by `--without`, or if the groups do not recover.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let cluster = if args.accept_loss {

@@ -46,9 +46,9 @@ enum ContainerAddress {
 }
 
 impl Timing {
-    /// Returns the setting that implements `--like kafka`, which gives the built-in broker Apache Kafka's timing.
-    /// Returns `None` if `engine` is an external broker. For an external broker other than Kafka, also warns that the
-    /// flag has no effect.
+    /// Returns the `key=value` setting for `--like kafka`, which gives the built-in engine Apache Kafka's timing.
+    /// `None` for any other engine. Warns that the option has no effect if the engine is neither the built-in one nor
+    /// Kafka itself.
     pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
         if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {

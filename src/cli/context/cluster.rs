@@ -24,8 +24,8 @@ pub struct ClusterNameArgs {
 }
 
 impl ClusterNameArgs {
-    /// Like [`Self::named`]. But outside a project, if `dev` does not exist and exactly one cluster is running, the
-    /// default is that cluster.
+    /// Returns the cluster named by `--cluster`, or else by the project file. Without either, returns `dev`, or the
+    /// only running cluster if `dev` does not exist. Fails if the project file gives no usable name.
     pub fn choose(&self, printer: &Printer) -> Result<Cluster, Failure> {
         let named = self.named()?;
         if self.is_given()
@@ -49,7 +49,8 @@ impl ClusterNameArgs {
         Ok(Cluster { name })
     }
 
-    /// The cluster of `--cluster`, else that of the project file, else `dev`. Fails if the project file gives no usable name.
+    /// Returns the cluster that `--cluster` names. Without that option, the name comes from the project file
+    /// (`chronik.toml`), or defaults to `dev`. Fails if the project file is consulted and yields no valid name.
     pub fn named(&self) -> Result<Cluster, Failure> {
         let name = match &self.cluster {
             Some(name) => name.clone(),
@@ -79,8 +80,8 @@ impl Cluster {
         Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
     }
 
-    /// Loads the cluster's stored spec. Fails if the cluster does not exist, is not in `CHRONIK_DATA_DIR`, or
-    /// has an unreadable spec.
+    /// Loads the cluster's saved configuration. Fails if the cluster does not exist, its configuration is unreadable,
+    /// or `CHRONIK_DATA_DIR` names a directory other than the cluster's.
     pub fn spec(&self) -> Result<ClusterSpec, Failure> {
         self.require_in(environment::cluster_dir().as_deref())?;
         Ok(locate(&user_dirs(), &self.name)?)
@@ -149,9 +150,9 @@ impl Cluster {
             .hint("chronik-dev up -d --cluster OTHER starts a cluster that has it"))
     }
 
-    /// Returns the nodes that `select` names, or all nodes if it is `None`. Fails if a named node does not exist or too
-    /// few nodes qualify. Selectors such as `leader` and `follower` also fail if the cluster is not running or the
-    /// leader is unknown.
+    /// Returns the nodes that `select` names, or all nodes if it is `None`. Fails if the cluster does not have the
+    /// requested nodes. Selecting by role, such as `leader` or `follower`, also fails if the cluster is not running or
+    /// the leader is unknown.
     pub async fn nodes(
         &self,
         spec: &ClusterSpec,

@@ -36,12 +36,14 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// Loads the project file, if there is one. Fails with the line of its first mistake.
+    /// Loads the project file (`chronik.toml`), or returns an empty project if there is none. Fails if the file is
+    /// unreadable or invalid.
     pub fn project(&self) -> Result<Project, Failure> {
         Project::load(environment::project_file(), self.engine.engine.as_deref())
     }
 
-    /// Takes from the project file what no option or variable has set.
+    /// Returns a copy of these options in which unset values come from the project file. Command-line options and
+    /// environment variables take precedence over the file.
     pub fn or_from(&self, project: &Project) -> Self {
         let mut options = self.clone();
         options.nodes = self.nodes.or(project.nodes);
@@ -67,8 +69,9 @@ impl ClusterOptions {
         }
     }
 
-    /// Merges the settings of the project file, `CHRONIK_SET`, `--set` and `implied` (from an option such as `--like`); later
-    /// ones win. Fails for a key or value that the engine does not accept.
+    /// Merges the settings from the project file, `CHRONIK_SET`, `--set` and `implied`; later sources win. `implied` is
+    /// a `key=value` setting that stands for another option, such as `--like`. Fails if the engine does not accept a
+    /// key or value.
     pub fn settings(&self, engine: &Engine, implied: Option<&str>) -> Result<Settings, Failure> {
         // clap reads the variable only if the option is absent.
         let variable = environment::settings();

@@ -54,7 +54,8 @@ pub async fn ready(
     }
 }
 
-/// Starts a cluster, and waits until it is ready and has the project's topics. Stops it and fails if a step fails.
+/// Starts a cluster, waits until it is ready, and sets up the topics of the project file (`chronik.toml`). If any of
+/// this fails, stops the cluster and returns the error.
 pub async fn with_project(
     printer: &Printer,
     request: &LaunchRequest,
@@ -83,8 +84,8 @@ pub struct ReadyCluster {
 }
 
 impl ReadyCluster {
-    /// Applies the project file to a started cluster, and adds the time for that to its status. Fails if the brokers
-    /// reject a change or do not answer.
+    /// Applies the project file to a started cluster, and adds the elapsed time to the startup time in `status`. Does
+    /// neither while the cluster lacks a majority of its nodes. Fails if the brokers reject a change or do not answer.
     pub async fn set_up(mut status: ClusterStatus, project: &Project) -> Result<Self, Failure> {
         let mut warnings = Vec::new();
         if project.path.is_some() && has_majority(&status) {
@@ -111,14 +112,15 @@ impl ReadyCluster {
         Ok(Self { status, warnings })
     }
 
-    /// Prints the warnings on stderr, for a command whose outcome is something else.
+    /// Prints the warnings from the cluster's startup on stderr.
     pub fn warn(&self, printer: &Printer) {
         for warning in &self.warnings {
             printer.warn(format!("warning: {warning}"));
         }
     }
 
-    /// Prints the address of the browser page on stderr, and returns the READY line with the warnings.
+    /// Returns the command's output for a ready cluster: the `READY` line and any warnings from the start. In text
+    /// format, also prints the URL of the cluster's browser page to stderr.
     pub fn announce(self, printer: &Printer) -> Outcome {
         if let Some(url) = self
             .status
@@ -135,8 +137,8 @@ fn has_majority(status: &ClusterStatus) -> bool {
     status.ready_nodes() * 2 > status.nodes.len()
 }
 
-/// Detaches from a cluster: it keeps running when this process exits. Fails if the supervisor has closed its
-/// stdin.
+/// Tells the supervisor to keep the cluster running after this process exits. Fails if the message cannot be written to
+/// the supervisor's stdin.
 pub async fn detach(launched: SupervisorProcess) -> Result<(), Failure> {
     let detached = launched.detach().await;
     detached.map_err(|source| Failure::system("cannot detach from the cluster", &source))

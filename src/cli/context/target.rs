@@ -86,9 +86,8 @@ impl TargetArgs {
 }
 
 impl Target {
-    /// Finds the broker addresses of a local cluster. Fails if the cluster is not running or its saved configuration
-    /// cannot be loaded. The saved ports of a stopped cluster are unsafe to use, because another program may have taken
-    /// them.
+    /// Finds the broker addresses of a local cluster. Fails if its saved configuration cannot be loaded. Also fails if
+    /// the cluster is not running, because another program may then be using its ports.
     pub async fn of(cluster: Cluster) -> Result<Self, Failure> {
         cluster.spec()?;
         if cluster.is_stopped() {
@@ -122,8 +121,9 @@ impl Target {
         })
     }
 
-    /// Runs admin requests, and repeats them while leaders move. Fails with "cannot {doing}" if a broker rejects them,
-    /// or after [`ADMIN_TIMEOUT`].
+    /// Runs `work`, which sends admin requests, and retries it after temporary errors such as a leader change. Fails if
+    /// a broker rejects a request, or after [`ADMIN_TIMEOUT`]. `doing` is a verb phrase for the error message "cannot
+    /// {doing}".
     pub async fn admin<T>(
         &self,
         doing: &str,
@@ -285,7 +285,7 @@ impl Target {
         }
     }
 
-    /// Returns the hint that tells the user to start the nodes when a partition's replicas are down.
+    /// Returns the hint for the error that a partition's replicas are down. It tells the user to start their nodes.
     pub fn replicas_down(&self) -> String {
         match &self.cluster {
             Some(cluster) => {

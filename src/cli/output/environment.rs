@@ -69,8 +69,8 @@ pub fn default_cluster() -> String {
     set("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
 }
 
-/// The project file: `CHRONIK_PROJECT`, or else the nearest one from the working directory upwards. `None` if there is
-/// none, or if the variable is `none`.
+/// Returns the path of the project file: the value of `CHRONIK_PROJECT`, or else the nearest `chronik.toml` in or above
+/// the working directory. Returns `None` if no file is found, or if `CHRONIK_PROJECT=none` disables the lookup.
 pub fn project_file() -> Option<PathBuf> {
     match set("CHRONIK_PROJECT") {
         Some(name) if name == "none" => None,
@@ -88,9 +88,9 @@ pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
     set(RUN_CLUSTERS).is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
 }
 
-/// Returns the name and value of an environment variable for the child process of `chronik-dev run`. The variable marks
-/// `cluster` as created by `run`, which [`is_cluster_of_run`] checks. If `run` commands are nested, it also lists the
-/// outer clusters.
+/// Returns the name and value of the environment variable that tells a child process which clusters `chronik-dev run`
+/// has created. The value lists `cluster` and the clusters of any enclosing `run` commands. [`is_cluster_of_run`] reads
+/// it.
 pub fn with_cluster_of_run(cluster: &str) -> (&'static str, String) {
     let outer = set(RUN_CLUSTERS).map(|names| names + " ");
     (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
@@ -126,7 +126,7 @@ pub fn directory(key: &str) -> Option<PathBuf> {
     set(key).map(PathBuf::from)
 }
 
-/// The value of a variable that a file of the user names. `None` if it is unset or empty.
+/// Returns the value of the environment variable `key`, or `None` if it is unset or empty.
 pub fn variable(key: &str) -> Option<String> {
     set(key)
 }

@@ -10,7 +10,8 @@ use crate::supervisor::escape;
 /// An error shows this many characters of a line.
 const SHOWN_CHARS: usize = 120;
 
-/// A usage error that names and shows a line of a file. `number` counts from 1.
+/// Builds a usage error for the mistake `what` in the file `path`. The error quotes the text `line` and its line
+/// `number`, which counts from 1.
 pub fn at_line(path: &Path, number: usize, line: &str, what: impl Display) -> Failure {
     let shown: String = line.trim_end().chars().take(SHOWN_CHARS).collect();
     Failure::usage(format!(
@@ -21,14 +22,14 @@ pub fn at_line(path: &Path, number: usize, line: &str, what: impl Display) -> Fa
     .fact(format!("{number} | {}", escape(&shown)))
 }
 
-/// Describes an error in one line of JSON, without its position.
+/// Returns the message to show the user for a JSON parse error, without the line and column numbers.
 pub fn in_json(error: &serde_json::Error) -> String {
     let position = format!(" at line {} column {}", error.line(), error.column());
     with_nearest_key(error.to_string().trim_end_matches(&position))
 }
 
-/// Rewrites serde's message about an unknown field, so that it names the nearest one. serde has no structured errors.
-/// Returns other messages unchanged.
+/// Rewrites serde's "unknown field" error message to suggest the valid key with the most similar spelling. Returns
+/// `message` unchanged if it is about another error, or if no key is similar.
 pub fn with_nearest_key(message: &str) -> String {
     let mut quoted = message.split('`').skip(1).step_by(2);
     let unknown = quoted

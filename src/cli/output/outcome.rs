@@ -124,8 +124,8 @@ impl Outcome {
         self
     }
 
-    /// Marks the result of a check as failed. The output keeps its data, and gets the exit code and
-    /// the error of `failure`.
+    /// Makes the command fail with the error and exit code of `failure`, while keeping its normal output, such as a
+    /// report.
     pub fn with_error(mut self, failure: Failure) -> Self {
         self.exit = failure.exit;
         self.error = Some(Box::new(failure));

@@ -83,7 +83,8 @@ impl Printer {
         }
     }
 
-    /// Prefixes `text` with a timestamp. Returns it unchanged if stderr is a terminal that supports control codes.
+    /// Formats an event message for stderr. On an interactive terminal, returns `text` unchanged. Elsewhere, such as in
+    /// a log file, prefixes it with the current time.
     pub fn event_line(&self, text: &str) -> String {
         if self.stderr.live() {
             return text.to_owned();

@@ -40,8 +40,8 @@ impl Admin {
         self.alter_resource(TOPIC, topic, configs).await
     }
 
-    /// Deletes the configs that were set while the brokers run. `broker` is the id of this broker, or empty for the
-    /// defaults of all. Fails if no valid response arrives or the broker returns an error code.
+    /// Deletes the dynamic broker configs, which are those set at runtime. `broker` is the id of the connected broker,
+    /// or empty for the cluster-wide defaults. Fails if no valid response arrives or the broker returns an error code.
     pub async fn delete_dynamic_configs(&self, broker: &str) -> Result<(), CallError> {
         let mut configs = self.configs(BROKER, broker).await?;
         configs.retain(|config| config.source == ConfigSource::DynamicBroker);

@@ -83,10 +83,9 @@ impl Connection {
         Ok(Self::over(addr, within(addr, timeout, connecting).await?))
     }
 
-    /// Connects to a broker and negotiates the API versions (KIP-35). Fails if the broker is unreachable or a step
-    /// exceeds `timeout`. Also fails if the [`BrokerProfile`] registered for `addr` expects a different cluster id.
-    ///
-    /// This project's brokers accept only small requests on a new connection. The negotiation lifts that limit.
+    /// Connects to a broker and negotiates the API versions (KIP-35). Fails if the broker is unreachable, or if
+    /// connecting or a request takes longer than `timeout`. Also fails if the broker belongs to another cluster than
+    /// the one registered for `addr` (see [`BrokerProfile`]).
     pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let (mut connection, profile) =
             (Self::connect(addr, timeout).await?, BrokerProfile::of(addr));

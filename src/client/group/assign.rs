@@ -164,10 +164,10 @@ pub fn range(
     shares
 }
 
-/// Prevents other group members from getting partitions that the member `owner` still holds. `kept` lists these
-/// partitions of `topic`. They are removed from the other members' new assignments in `shares`.
+/// Keeps other group members from getting the partitions `kept` of `topic`, which the member `owner` still holds.
+/// Removes them from the other members' entries in `shares`, the new assignments by member id.
 ///
-/// In a cooperative rebalance (KIP-429), `owner` revokes the partitions first, and a second rebalance reassigns them.
+/// A cooperative rebalance (KIP-429) may reassign a partition only after its owner has revoked it.
 pub fn withhold(
     shares: &mut BTreeMap<String, MemberAssignment>,
     owner: &str,

@@ -44,6 +44,7 @@ pub enum MemberKind {
 }
 
 impl Membership {
+    /// Creates the identity of a consumer that has not joined its group yet, and so has no member id.
     pub fn new(kind: MemberKind) -> Self {
         Self {
             kind,
@@ -139,7 +140,8 @@ impl Member {
         })
     }
 
-    /// The member id, generation and kind of this member.
+    /// This member's identity in its consumer group: its member id, its generation, and whether it is an eager, static
+    /// or cooperative member.
     pub fn who(&self) -> &Membership {
         &self.who
     }
@@ -258,8 +260,8 @@ impl Member {
         self.check(code)
     }
 
-    /// Sends a heartbeat with `id` in place of this member's id, and returns the error code. Fails only if no valid
-    /// response arrives.
+    /// Sends a heartbeat with the member id `id`, which need not be this member's own. Returns the response's Kafka
+    /// error code (0 for success). Fails only if no valid response arrives.
     pub async fn heartbeat_as(&self, id: &str) -> Result<i16, MembershipError> {
         let request = HeartbeatRequest::default()
             .with_group_id(group_id(&self.group))

@@ -48,7 +48,7 @@ pub struct OpenBatch {
 }
 
 impl OpenBatch {
-    /// Adds a record . `at` is when it was due to be sent.
+    /// Adds `record` to the batch. `at` is the time at which the record was scheduled to be sent.
     pub fn push(&mut self, record: NewRecord<'_>, at: Instant) {
         self.builder.push(
             record.timestamp.unwrap_or_else(now_ms),
@@ -83,9 +83,9 @@ impl OpenBatch {
         self.due.first().map(|one| one.at)
     }
 
-    /// Encodes the collected records as a batch, and leaves `self` empty. `first` is the number that the partition's
-    /// queue gave the first record. `identity` holds the producer id, epoch and base sequence, or is `None` without
-    /// idempotence.
+    /// Encodes the collected records as a batch, and leaves `self` empty. `first` is the position of the batch's first
+    /// record among all records queued for the partition. `identity` is the producer's id and epoch, paired with the
+    /// batch's base sequence; `None` without idempotence.
     pub fn seal(&mut self, first: u64, identity: Option<(ProducerIdentity, i32)>) -> SealedBatch {
         let filled = std::mem::take(self);
         let records = filled.records();

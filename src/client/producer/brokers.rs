@@ -73,7 +73,8 @@ impl Brokers {
         asked.0
     }
 
-    /// Returns all broker addresses, then rotates their order for the next call.
+    /// Returns all broker addresses in the order in which to try them. The order rotates between calls, so that the
+    /// same broker is not always first.
     pub fn in_turn(&mut self) -> Vec<SocketAddr> {
         let all = self.turn.iter().map(|(addr, _)| *addr).collect();
         self.next_to_ask(Instant::now());

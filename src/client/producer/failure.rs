@@ -85,7 +85,8 @@ impl Producer {
         }));
     }
 
-    /// Closes the failed connection `flight`, and records a failed attempt for each batch in `batch_refs`.
+    /// Handles the loss of the broker connection with the id `flight`. Closes it, and records `error` as a failed
+    /// attempt for each of `batch_refs`, the batches that were sent on it.
     pub fn lost(&mut self, flight: ConnectionId, batch_refs: &[BatchRef], error: &ClientError) {
         let (broker, generation) = flight;
         self.brokers.disconnect(broker, generation);
@@ -131,8 +132,8 @@ impl Producer {
         }
     }
 
-    /// Completes an attempt to connect to the broker at `addr`; `dialed` is its result. Stores the new connection, or
-    /// reports the broker as unreachable if connecting failed.
+    /// Handles `dialed`, the result of connecting to `broker` at `addr`. Stores the new connection, or reports the
+    /// broker as unreachable. `generation` is the number of the connection attempt.
     pub fn dialed(
         &mut self,
         (broker, generation): ConnectionId,

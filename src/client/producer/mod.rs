@@ -177,7 +177,7 @@ impl Producer {
         Ok(number)
     }
 
-    /// Whether any record is queued or in flight, or any event has not been returned yet.
+    /// Whether a record is queued or in flight, or [`Self::next`] still has an event to return.
     pub fn is_busy(&self) -> bool {
         !self.events.is_empty() || self.queues.iter().any(PartitionQueue::is_busy)
     }

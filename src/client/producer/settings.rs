@@ -51,8 +51,8 @@ pub struct ProducerSettings {
 }
 
 impl ProducerSettings {
-    /// Returns the default settings: an idempotent producer with `acks=all` that retries for up to one minute. After a
-    /// failure, it waits 5 ms before it looks up the leader again.
+    /// Returns the default settings for producing to `topic`: an idempotent producer with `acks=all` that retries for
+    /// up to one minute.
     pub fn new(bootstrap: Vec<SocketAddr>, topic: impl Into<String>) -> Self {
         Self {
             bootstrap,

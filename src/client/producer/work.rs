@@ -57,7 +57,8 @@ pub enum WorkOutcome {
 
 pub type PendingWork = Pin<Box<dyn Future<Output = WorkOutcome> + Send>>;
 
-/// A produce request with one batch for each partition.
+/// Builds a Produce request from `batches`, which are (partition, encoded batch) pairs. `timeout` is how long the
+/// client waits. The broker is given 80% of it, so that the broker's more informative error arrives first.
 pub fn produce_request(
     topic: &str,
     batches: impl IntoIterator<Item = (u32, Bytes)>,
@@ -83,8 +84,8 @@ pub fn produce_request(
         .with_topic_data(vec![topic])
 }
 
-/// Returns a future that waits up to `timeout` for a Produce response. Its result also carries `broker`, `generation`
-/// and `batch_refs`, so that the caller can tell which connection and batches the response or error belongs to.
+/// Returns a future that waits up to `timeout` for a Produce response. The future's result identifies the request: its
+/// batches (`batch_refs`), its `broker`, and the number of the connection to that broker (`generation`).
 pub fn landing(
     (broker, generation): (NodeId, u64),
     batch_refs: Vec<BatchRef>,

@@ -48,8 +48,8 @@ pub enum ConfigError {
     },
 }
 
-/// Checks a broker config that is set before the start. Fails if it is unknown or not supported, or if the value is
-/// not allowed.
+/// Validates a static broker config, such as one from `--set`, and returns whether the broker would apply, cap or
+/// ignore the value. Fails if the config is unknown or unsupported, or if the value is not allowed.
 pub fn check_setting(name: &str, value: &str) -> Result<ConfigEffect, ConfigError> {
     ConfigTable::of_brokers().check(name, value)
 }
@@ -63,7 +63,8 @@ pub fn check_broker_config(name: &str, value: &str) -> Result<ConfigEffect, Conf
     check_setting(name, value)
 }
 
-/// Fails if the topic config `name` is unknown or does not allow `value`. The error says what is allowed.
+/// Validates `value` for the topic config `name`, and returns whether the broker applies, caps or ignores the value.
+/// Fails if the config is unknown or the value is invalid; the error says what is allowed.
 pub fn check_topic_config(name: &str, value: &str) -> Result<ConfigEffect, ConfigError> {
     ConfigTable::of_topics().check(name, value)
 }

@@ -205,7 +205,8 @@ impl ConfigKey {
         self
     }
 
-    /// The documentation, which says so if the config has no effect or is capped.
+    /// Returns this config's help text, including any cap on its effective value. For a config that the broker ignores,
+    /// returns the reason instead.
     pub fn description(&self) -> String {
         match self.effect {
             ConfigEffect::Applied => self.documentation.to_owned(),
@@ -252,8 +253,7 @@ impl ConfigKey {
         }
     }
 
-    /// Checks that this config accepts `value`. If not, the error lists the allowed values. If only one value is
-    /// allowed, the error also explains why.
+    /// Checks that this config accepts `value`. If not, the error describes the allowed values.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         if self.takes.accepts(value) {
             return Ok(());
@@ -351,9 +351,8 @@ impl ConfigLayers<'_> {
         topic.into_iter().chain(dynamic).chain([setting]).collect()
     }
 
-    /// Returns the value of `key` at each level that sets it, such as topic, broker and default. DescribeConfigs
-    /// reports these as synonyms (KIP-226). For a topic, the default is included only if the corresponding broker
-    /// config has one.
+    /// Returns the synonyms of `key` for a DescribeConfigs response (KIP-226): its value at each level that sets it,
+    /// such as topic, broker and the broker's default.
     pub fn synonyms(&self, key: &ConfigKey) -> Vec<ConfigValue> {
         let mut values = self.values(key);
         let has_default = self.topic.is_none() || key.has_broker_default;

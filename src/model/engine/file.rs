@@ -263,8 +263,8 @@ impl EngineFile {
         names.any(|name| name == placeholder)
     }
 
-    /// Whether the external broker that this file describes listens on a port for `service`. It does if the file sets a
-    /// fixed port for the service, or uses the template variable that stands for that port.
+    /// Whether this engine listens on a port for `service`. True if the engine's file sets a fixed port for the service
+    /// or contains a placeholder for its port.
     pub fn has_port(&self, service: Service) -> bool {
         self.fixed_ports.contains_key(&service) || self.uses(service.name())
     }

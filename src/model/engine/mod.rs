@@ -97,8 +97,8 @@ impl Engine {
         most.map_or(NODES, |most| NODES.min(most.get()))
     }
 
-    /// Returns the highest request version that works, by API key. An API is listed only if this broker implementation
-    /// advertises higher versions that must be avoided.
+    /// Returns the highest request version that clients may send to this engine, by API key. Lists only the APIs for
+    /// which the engine advertises higher versions that do not work.
     pub fn max_versions(&self) -> BTreeMap<i16, i16> {
         self.file()
             .map(|file| file.max_versions.clone())

@@ -55,7 +55,7 @@ impl FrameBuffer {
     }
 
     /// The size of the next frame in bytes, without its length prefix. `None` until the prefix has arrived. Fails if
-    /// the size exceeds the limit.
+    /// the size exceeds this buffer's maximum frame size.
     pub fn frame_size(&self) -> Result<Option<usize>, FrameTooLarge> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX>() else {
             return Ok(None);

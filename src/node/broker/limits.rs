@@ -91,6 +91,7 @@ pub struct MemoryPermit {
 }
 
 impl MemoryBudget {
+    /// Creates a memory budget of `bytes` that all client connections share.
     pub fn new(bytes: usize) -> Self {
         let total_kilobytes = bytes.div_ceil(1024);
         Self {

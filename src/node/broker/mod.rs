@@ -61,9 +61,9 @@ impl Broker {
         &self.stats
     }
 
-    /// Serves Kafka clients until `stopped` becomes true and the pending requests have finished. Waits for `open` to
-    /// become true before it binds the port, and then sets `opened`. Returns a message that says why it ended: it was
-    /// stopped, or the port could not be bound.
+    /// Runs the broker. Once `open` is true, binds the Kafka port, sets `opened` and serves clients. Once `stopped` is
+    /// true, finishes the pending requests and returns. The returned text says why the broker ended: it was stopped, or
+    /// the port could not be bound.
     pub async fn run(
         self,
         mut open: watch::Receiver<bool>,

@@ -20,6 +20,8 @@ pub struct EncodedResponse {
 }
 
 impl EncodedResponse {
+    /// Wraps a response frame, including its length prefix. `memory` is the memory reserved for the response, if any,
+    /// and is released once the frame is sent.
     pub fn new(bytes: Bytes, memory: Option<MemoryPermit>) -> Self {
         Self { bytes, memory }
     }

@@ -28,12 +28,12 @@ use crate::node::raft::{ApplyResult, WriteError};
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Creates topics and returns the metadata of each, once every live node knows its partition leaders. If `check` is
-    /// `ValidateOnly`, only validates them. A topic fails if it is rejected, for example because its name is taken, or
-    /// with `RequestTimedOut` if it is not ready after `timeout`.
+    /// Creates topics, and waits until every live node knows their partition leaders. If `check` is `ValidateOnly`,
+    /// only validates them. Returns each topic's metadata or its error, such as a name that is taken, or
+    /// `RequestTimedOut` after `timeout`.
     ///
-    /// If a topic of the same name was just deleted, first waits until the old topic rejects writes, which would
-    /// otherwise be lost.
+    /// Before it reuses the name of a deleted topic, waits until that topic rejects writes. Otherwise records meant for
+    /// the new topic could go to the old one and be lost.
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
@@ -267,8 +267,8 @@ impl Cluster {
         })
     }
 
-    /// Builds the metadata of new partitions from their replica lists. Prefers a replica among the `live` nodes to
-    /// initialize each Raft group. Fails if a list is empty.
+    /// Builds the metadata of new partitions; `replicas` has one list of nodes per partition. Picks a node from each
+    /// list to initialize the partition's Raft group, preferring one in `live`. Fails if a list is empty.
     pub fn partition_images(
         &self,
         replicas: Vec<Vec<NodeId>>,

@@ -27,10 +27,10 @@ const HAND_OVER_AFTER_TICKS: u32 = 2;
 /// A node whose tick is this late was paused, so it cannot tell for how long it has had no contact.
 const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 
-/// Checks every second that this node can reach the metadata leader, until shutdown. While it cannot, the node rejects
-/// appends, and eventually transfers its partition leaderships.
+/// Checks every second, until shutdown, that this node can reach the metadata leader. A node that loses contact may
+/// have stale metadata, so it rejects appends and transfers its partition leaderships.
 ///
-/// If this node is the metadata leader and a peer reaches more nodes, also transfers the metadata leadership.
+/// On the metadata leader, this task hands that role to a peer if the peer can reach more nodes.
 pub async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
 }
@@ -87,11 +87,11 @@ fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Waits until recently deleted topics have stopped accepting records. `is_wanted` selects the topics. A partition
-    /// can commit records until a majority of its replicas has applied the deletion.
+    /// Waits until the recently deleted topics that `is_wanted` selects have stopped accepting records. A partition can
+    /// still commit records until a majority of its replicas has applied the deletion.
     ///
-    /// Returns after [`defaults::FENCING_TIMEOUT`] at the latest, because by then a node with outdated metadata has
-    /// stopped serving.
+    /// Waits at most [`defaults::FENCING_TIMEOUT`], because by then any node that missed the deletion has stopped
+    /// serving.
     pub async fn wait_until_closed(&self, is_wanted: impl Fn(&TopicImage) -> bool) {
         let image = self.image();
         for deleted in &image.recently_deleted {
@@ -157,11 +157,9 @@ impl Cluster {
             .is_some()
     }
 
-    /// Waits until this node has applied all committed metadata. Gets the Raft read index through a peer, for when this
-    /// node cannot reach the metadata leader itself. Returns `false` if no peer can forward the request, or if the
-    /// request or the wait fails.
-    ///
-    /// If this node is fenced for losing contact with the metadata leader, it stays fenced.
+    /// Waits until this node has applied all committed metadata. Use this when the metadata leader is not directly
+    /// reachable: a peer forwards the request for the leader's commit index. Returns `false` if no peer can forward it,
+    /// or if the request or the wait fails.
     pub async fn confirm_metadata_through_peer(&self) -> bool {
         let last_known = self.context.leaders.get(GroupId::METADATA);
         let Some(peer) = last_known.and_then(|info| self.peer_reaching(info.leader?)) else {
@@ -181,8 +179,9 @@ impl Cluster {
             .await
     }
 
-    /// Waits until this node has applied all committed metadata. Returns `false` if `timeout` passes or the node shuts
-    /// down first. A `timeout` shorter than the retry interval, [`defaults::TICK_EVERY`], is raised to that interval.
+    /// Waits until this node has applied all committed metadata. Returns `false` if the wait times out or the node
+    /// shuts down. `timeout` is raised to at least [`defaults::TICK_EVERY`], so that even a zero timeout leaves time to
+    /// ask the metadata leader.
     pub async fn confirm_metadata_within(&self, timeout: Duration) -> bool {
         let (mut leaders, mut ticks) = (self.watch_leaders(), self.context.ticks.clone());
         let confirmed = async {

@@ -42,9 +42,8 @@ impl ReplicaPlacer {
     }
 }
 
-/// Picks a third Raft voter for a partition with two `replicas`, so that a majority survives the loss of one node.
-/// Searches `nodes` from the second replica onward, and prefers a `live` node. `None` if there are not exactly two
-/// replicas, or there is no third node.
+/// Picks a third Raft voter from `nodes` for a partition with two `replicas`, so that a majority survives the loss of
+/// one node. Prefers a `live` node. Returns `None` if there are not exactly two replicas, or there is no third node.
 pub fn extra_voter(nodes: &[NodeId], live: &[NodeId], replicas: &[NodeId]) -> Option<NodeId> {
     let [_, second] = replicas else { return None };
     let at = nodes.iter().position(|node| node == second).unwrap_or(0);

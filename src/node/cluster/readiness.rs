@@ -61,11 +61,11 @@ pub struct KafkaPortGate {
     pub opened: watch::Receiver<bool>,
 }
 
-/// Tracks whether this node is ready for clients, and publishes that in `ready` until shutdown. While the node is not
-/// ready, `ready` holds the reason. Also reports startup progress to the supervisor.
+/// Publishes in `ready` whether this node is ready for clients, and if not, why. Also reports startup progress to the
+/// supervisor. Runs until shutdown.
 ///
-/// Opens the Kafka `port` when the node first becomes ready, or earlier if only partition leaders are missing for too
-/// long.
+/// Opens the Kafka `port` when the node first becomes ready. If the node is only waiting for some partitions to elect
+/// leaders, the port opens after `PORT_TIMEOUT`, so that clients can use the other partitions.
 pub async fn run_readiness(
     cluster: Cluster,
     mut port: KafkaPortGate,

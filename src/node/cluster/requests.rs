@@ -92,9 +92,8 @@ impl PeerCall for TopicUpdate {
 /// Serves an RPC from the node `from`: decodes the request in `payload`, runs `method`, and returns the encoded
 /// response.
 ///
-/// Fails if this node is still starting (`cluster` is `None`), or if the request is malformed or cannot be forwarded.
-/// Also fails if this node's metadata is too old, or if the request is for the metadata leader and this node does not
-/// lead.
+/// Fails if this node is still starting (`cluster` is `None`), the request is malformed, or the method itself fails.
+/// For example, a method that needs the metadata leader fails on any other node.
 pub async fn handle_request(
     cluster: Option<Cluster>,
     from: NodeId,

@@ -15,7 +15,7 @@ use crate::node::storage::SpaceLevel;
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks the free disk space once per second, until shutdown. While space is low, transfers this node's partition
-/// leaderships to other nodes. If the disk quota cannot be read, logs a warning and keeps the last value.
+/// leaderships to other nodes.
 pub async fn run_space(cluster: Cluster) {
     let mut ticks = cluster.context.ticks.clone();
     let mut before = SpaceLevel::Enough;

@@ -51,6 +51,8 @@ pub struct Effects<R, W> {
 }
 
 impl<R, W> Effects<R, W> {
+    /// Creates an empty collection for the responses and log writes that one coordinator event causes. `now` is the
+    /// time of that event.
     pub fn new(now: EventTime) -> Self {
         Self {
             now,

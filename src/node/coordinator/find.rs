@@ -12,7 +12,8 @@ pub const BATCHED: i16 = 4;
 /// Every node of a cluster listens on this address.
 const HOST: &str = "127.0.0.1";
 
-/// The FindCoordinator entry that points to `node`.
+/// Builds the entry of a FindCoordinator response that names `node` as the coordinator. `port` is the Kafka port at
+/// which clients reach that node.
 pub fn coordinator(node: NodeId, port: u16) -> Coordinator {
     Coordinator::default()
         .with_node_id(BrokerId(node.broker_id()))

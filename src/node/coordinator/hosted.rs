@@ -43,8 +43,8 @@ struct LocalShard<M: StateMachine> {
 }
 
 impl<M: StateMachine> HostedCoordinators<M> {
-    /// Creates this node's set of coordinators for the partitions of `topic`. `create` builds a coordinator's empty
-    /// state. A coordinator starts only on its first request, or when [`HostedCoordinators::all`] is called.
+    /// Creates this node's set of group or transaction coordinators. Each stores its state in one partition of `topic`,
+    /// and starts on first use. `create` builds a coordinator's empty state.
     pub fn new(cluster: Cluster, topic: InternalTopic, create: fn(&Cluster) -> M) -> Self {
         Self {
             cluster,

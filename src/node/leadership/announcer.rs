@@ -15,6 +15,8 @@ pub struct Announcer {
 }
 
 impl Announcer {
+    /// Creates an announcer that notifies the other nodes, through `gossip`, when this node starts or stops leading
+    /// `group`.
     pub fn new(group: Arc<RaftGroup>, gossip: GossipSender) -> Self {
         Self {
             group,
@@ -75,11 +77,10 @@ impl Announcer {
         }
     }
 
-    /// Announces this node as the metadata leader if it is ready to serve, and otherwise withdraws the announcement.
-    /// The announcement lists the voters that are up in `peers` as in sync.
+    /// Announces this node as the metadata leader if it leads and has committed the no-op entry that starts its term.
+    /// Otherwise withdraws the announcement. `noop_term` is the term of the latest committed no-op entry.
     ///
-    /// A leader is ready once it has committed the no-op entry that starts its term. `noop_term` is the term of the
-    /// latest committed no-op.
+    /// The announced in-sync replicas are the voters that are up according to `peers`.
     pub fn update_metadata_leader(&mut self, noop_term: u64, peers: &PeerTable) {
         let status = self.group.status();
         if !status.leads || noop_term != status.term {

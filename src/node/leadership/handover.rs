@@ -14,11 +14,11 @@ use crate::node::raft::{RaftGroup, RaftGroups};
 /// How many entries a follower may be behind when leadership is transferred to it.
 const MAX_LAG: u64 = 64;
 
-/// Transfers the leadership of this node's Raft groups to other nodes, concurrently. Skips Raft groups that would have
-/// no majority without this node. Waits until the new leaders have announced themselves, because they may need this
-/// node's vote until then.
+/// Transfers the leadership of this node's Raft groups to other nodes before this node stops. Skips groups that would
+/// have no majority without this node.
 ///
-/// Logs a warning and gives up after the time limit [`defaults::HANDOVER_BUDGET`].
+/// Waits until the new leaders have announced themselves, because they may need this node's vote to be elected. After
+/// [`defaults::HANDOVER_BUDGET`], logs a warning and gives up.
 pub async fn hand_over(groups: &RaftGroups, links: &Links, leaders: &LeaderTable) {
     let led = groups
         .all()
@@ -66,8 +66,9 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
     }
 }
 
-/// Transfers the leadership of this node's partitions to other nodes, except those in `unfit`. A partition without a
-/// suitable follower keeps its leader. If a transfer times out, this node steps down, and the replicas elect a leader.
+/// Transfers the leadership of each partition that this node leads to a follower. The nodes in `unfit` are never
+/// chosen, and a partition without an available follower keeps its leader. If a transfer times out, this node steps
+/// down, and the replicas elect a leader.
 pub async fn move_partitions(groups: &RaftGroups, links: &Links, unfit: &[NodeId]) {
     let led = groups.all().into_iter();
     let led = led.filter(|group| group.status().leads && !group.id().is_metadata());
@@ -80,10 +81,10 @@ pub async fn move_partitions(groups: &RaftGroups, links: &Links, unfit: &[NodeId
     .await;
 }
 
-/// Transfers leadership of one partition. If this takes longer than `timeout`, this node steps down,
-/// and the voters elect a leader. Returns whether the transfer succeeded.
+/// Transfers leadership of the partition's Raft `group` to the node `to`, and returns whether that succeeded within
+/// `timeout`. On a timeout, this node steps down, so that the voters elect a leader.
 ///
-/// The caller must not cancel this: until a transfer ends, the partition rejects records.
+/// Do not cancel this future: the partition rejects records until the transfer ends.
 pub async fn move_partition(group: &RaftGroup, to: NodeId, timeout: Duration) -> bool {
     group.transfer(to).await;
     let is_transferred = lost_leadership(group, timeout).await;
@@ -119,9 +120,9 @@ async fn lost_leadership(group: &RaftGroup, timeout: Duration) -> bool {
     tokio::time::timeout(timeout, lost).await.is_ok()
 }
 
-/// Chooses the target of a leadership transfer; `None` if no voter qualifies. A target must be connected, not shutting
-/// down, not in `tried`, and at most [`MAX_LAG`] entries behind. Prefers voters in the group's replica list, then the
-/// longest log.
+/// Chooses the voter to which this node should transfer leadership; `None` if no voter qualifies. It must be connected,
+/// not shutting down, not in `tried`, and at most [`MAX_LAG`] entries behind. Prefers the partition's assigned replicas
+/// over other voters, then the longest log.
 pub fn next_candidate(group: &RaftGroup, peers: &PeerTable, tried: &[NodeId]) -> Option<NodeId> {
     let end = group.log().state().last.map_or(0, |last| last.index);
     let fit = |node: &NodeId| {

@@ -24,10 +24,11 @@ pub struct InitializerReplacer {
 }
 
 impl InitializerReplacer {
-    /// Finds new partitions that have not elected their first leader in time. For each, returns a metadata command that
-    /// makes another `live` node initialize the partition's Raft group.
+    /// Finds new partitions whose first leader election has timed out. For each, returns a metadata command that makes
+    /// a different replica initialize the partition's Raft group. That replica is chosen from `live`, the nodes that
+    /// are up.
     ///
-    /// The timeout starts at 500 ms and doubles with each retry, up to a limit.
+    /// A partition's timeout starts at 500 ms and doubles each time it expires, up to `MAX_TIMEOUT`.
     pub fn replace(
         &mut self,
         image: &MetadataImage,

@@ -35,8 +35,8 @@ impl LeaderInfo {
         self.is_same_process(me, peers) && self.leader.is_some_and(is_up)
     }
 
-    /// Whether the leader still runs in the process that was elected. A restart is detected by the boot id, which
-    /// changes with each start. False if there is no leader or its boot id is unknown. `me` identifies this node.
+    /// Whether the leader has run without a restart since its election. Compares boot ids, which change with each
+    /// process start. False if there is no leader or its current boot id is unknown. `me` identifies this node.
     pub fn is_same_process(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
         let Some(leader) = self.leader else {
             return false;
@@ -64,7 +64,7 @@ pub struct LeaderTable(watch::Sender<Leaders>);
 
 impl LeaderTable {
     /// Stores `new` as the leader information of its Raft group, unless newer information is known. Notifies the
-    /// table's watchers if the leader, its boot id, the term or the ISR changed.
+    /// table's watchers if the leader, the term or the ISR changed, or the leader's process restarted.
     pub fn record(&self, new: LeaderInfo) {
         self.0.send_if_modified(|leaders| {
             let old = leaders.get(&new.group);

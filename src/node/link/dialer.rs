@@ -284,8 +284,8 @@ impl Backoff {
     }
 
     /// Returns how long to wait before reconnecting. `lasted` is the duration of the last connection or failed attempt.
-    /// Only quick failures cause a wait: from 100 ms ([`tuning::NO_PAUSE_AFTER`]) on, the backoff resets and returns
-    /// zero.
+    /// If that was at least 100 ms ([`tuning::NO_PAUSE_AFTER`]), resets the backoff and returns zero, because only
+    /// rapid retries need to be slowed down.
     pub fn after(&mut self, lasted: Duration) -> Duration {
         if lasted < tuning::NO_PAUSE_AFTER {
             return self.next();

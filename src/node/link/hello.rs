@@ -82,6 +82,8 @@ impl From<HelloError> for Status {
 }
 
 impl LocalIdentity {
+    /// Creates the identity that this node presents in handshakes with its peers. `boot` identifies the current
+    /// process, and changes with each restart.
     pub fn new(spec: &NodeSpec, boot: BootId) -> Self {
         Self {
             node: spec.node,

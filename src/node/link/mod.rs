@@ -171,11 +171,11 @@ impl Links {
         self.state.peers.subscribe()
     }
 
-    /// Returns each peer's id, its state, and the milliseconds since its last ping or handshake. The time is `None` if
-    /// neither has arrived yet.
+    /// Returns each peer's id, its state, and the milliseconds since a ping or handshake last arrived from it (`None`
+    /// if none has).
     ///
-    /// To avoid a deadlock, this releases the peer table before it locks the failure detector. [`SharedLinks`] takes
-    /// the two locks in the opposite order.
+    /// Never holds the locks of the peer table and the failure detector together, because that could deadlock with
+    /// [`SharedLinks`].
     pub fn peers_and_silence(&self) -> Vec<(NodeId, PeerState, Option<u64>)> {
         let table = self.state.peers.borrow().clone();
         let detector = self.state.detector();

@@ -41,6 +41,7 @@ impl Drop for CallGuard<'_> {
 }
 
 impl RpcStream {
+    /// Creates a stream for requests to the peer `to`. Its outgoing frames are pushed onto `queue`.
     pub fn new(to: NodeId, queue: SendQueue) -> Self {
         Self {
             to,

@@ -130,8 +130,8 @@ impl SharedLinks {
         self.ping_all(&self.detector());
     }
 
-    /// Reports an event about `peer` to the failure detector. Then sends pings or reconnects, if the detector asks for
-    /// it. Returns whether updated peer states were published to the rest of this node.
+    /// Reports an event about `peer` to the failure detector, then pings or reconnects as the detector requests.
+    /// Returns whether the event caused an update of this node's table of peer states.
     pub fn apply(&self, peer: NodeId, event: PeerEvent) -> bool {
         let mut detector = self.detector();
         let effects = detector.on(peer, Instant::now(), event);

@@ -82,8 +82,9 @@ impl TopicImage {
             .max(added.map_or(0, |partition| partition.added_at))
     }
 
-    /// Returns the lowest producer id whose batches this topic cannot have lost. Lower ids were allocated before the
-    /// topic was created, or before its latest data loss.
+    /// Returns the lowest producer id for which this topic has complete producer state. Lower ids were allocated before
+    /// the topic was created or last lost data, so their producers may have had batches acked that the topic does not
+    /// have.
     pub fn first_remembered_producer(&self) -> i64 {
         let losses = self
             .partitions
@@ -136,8 +137,9 @@ pub struct DeletedTopic {
 }
 
 impl MetadataImage {
-    /// Adds the topics that were deleted since the older image `before` to [`Self::recently_deleted`]. Each stays
-    /// listed for `FENCING_TIMEOUT`, the time for which nodes that missed the deletion may still commit records to it.
+    /// Adds the topics that were deleted since the older metadata image `before` to [`Self::recently_deleted`]. They
+    /// stay listed until `now + FENCING_TIMEOUT`, because a node that missed the deletion may commit records to them
+    /// until then.
     pub fn note_deletions(&mut self, before: &Self, now: Instant) {
         let is_gone =
             |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);

@@ -22,7 +22,8 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    /// The nodes that store the log: the replicas, then the extra Raft voter (hidden from clients) if there is one.
+    /// The nodes that store the partition's log, replicas first. A partition with two replicas may have a third node as
+    /// an extra Raft voter, so that a majority survives one failure.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.replicas.iter().copied().chain(self.extra_voter)
     }
@@ -63,8 +64,8 @@ impl Reassignment {
 }
 
 impl PartitionImage {
-    /// Returns each node that stores the partition's log, once. The replicas that clients see come first, followed by
-    /// any extra Raft voters.
+    /// Returns each node that stores the partition's log, once. The replicas that clients see come first. Any hidden
+    /// Raft voters follow, such as the third voter that lets a partition with two replicas survive the loss of a node.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         let extra = self.reassignment.former_extra_voters.iter();
         let extra = extra.chain(&self.extra_voter);

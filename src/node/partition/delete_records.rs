@@ -23,10 +23,7 @@ const HIGH_WATERMARK: i64 = -1;
 
 impl Partition {
     /// Deletes the records before `offset`, or all committed records if `offset` is -1 (KIP-107). Returns the new log
-    /// start offset.
-    ///
-    /// Waits until each replica that is up in `peers` has stored the deletion. A follower may apply it a few
-    /// milliseconds later.
+    /// start offset once every live replica has the deletion in its Raft log. `peers` shows which nodes are live.
     ///
     /// Fails with `NotLeaderOrFollower` if this node is not the leader, and with `OffsetOutOfRange` if `offset` is
     /// above the high watermark.

@@ -19,10 +19,12 @@ const RESEND_WINDOW: Duration = Duration::from_secs(10);
 pub struct FirstBatches(HashMap<(i64, i16), (i32, Instant)>);
 
 impl FirstBatches {
-    /// Whether an unknown producer may start in this partition with the batch `key`, whose sequence number is not 0.
+    /// Whether to accept the batch `key` as a producer's first in this partition, although its sequence number is not
+    /// 0.
     ///
-    /// The first attempt is rejected, because an earlier batch may be missing. The producer then has [`RESEND_WINDOW`]
-    /// to resend its batches in order. In that time it may start with the rejected batch or an earlier one.
+    /// An earlier batch may be missing, so the first call for a producer returns `false`, which makes the producer
+    /// resend its batches in order. For [`RESEND_WINDOW`] after that call, returns `true` for the rejected batch or one
+    /// with a lower sequence number.
     pub fn may_begin(&mut self, key: &BatchKey, now: Instant) -> bool {
         self.0
             .retain(|_, (_, at)| now.saturating_duration_since(*at) < RESEND_WINDOW);

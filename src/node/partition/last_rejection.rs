@@ -12,8 +12,9 @@ const RETRY_WINDOW: Duration = Duration::from_secs(10);
 pub struct LastRejection(Arc<Mutex<Option<Instant>>>);
 
 impl LastRejection {
-    /// Records that this partition has just rejected a producer's batch, or may have. For a short time afterward, a gap
-    /// in sequence numbers gets a retriable error, because later batches may arrive before the resent one.
+    /// Records now as the time at which this partition last rejected a producer's batch. For `RETRY_WINDOW` afterward,
+    /// a gap in sequence numbers gets a retriable error, because later batches may arrive before the producer resends
+    /// the rejected one.
     pub fn note(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }

@@ -226,10 +226,9 @@ impl Partition {
         self.appending.borrow().is_some()
     }
 
-    /// Asks a majority to confirm that this replica still leads (Raft's ReadIndex). Fails with `NotLeaderOrFollower` if
-    /// it does not lead or gets no confirmation.
-    ///
-    /// A leader that was cut off or paused does not know at once that it was replaced, and that its log is too short.
+    /// Asks a majority to confirm that this replica still leads (Raft's ReadIndex), because an isolated or paused
+    /// leader may have been replaced without noticing. Fails with `NotLeaderOrFollower` if the replica does not lead or
+    /// gets no confirmation.
     pub async fn confirm_leader(&self) -> Result<(), ResponseError> {
         if planted_bugs::trusts_own_leadership() && self.leading.borrow().is_some() {
             return Ok(());
@@ -323,13 +322,13 @@ impl Partition {
         })
     }
 
-    /// Reads whole record batches below the high watermark, starting with the one that contains offset `from`. Returns
-    /// at most `max_bytes`, but always includes the first batch (KIP-74). The result is empty if `from` is the high
+    /// Reads whole record batches below the high watermark, starting with the one that contains offset `from`. Stays
+    /// within `max_bytes`, unless the first batch alone is larger (KIP-74). The result is empty if `from` is the high
     /// watermark.
     ///
-    /// Fails with `OffsetOutOfRange` if `from` is below the log start or above the leader's log end. In the second
-    /// case, a leader that may have been replaced returns `NotLeaderOrFollower` instead. Any other offset above the
-    /// high watermark gets `OffsetNotAvailable`.
+    /// Fails with `OffsetOutOfRange` if `from` is outside the leader's log, and otherwise with `OffsetNotAvailable` if
+    /// it is above the high watermark. A leader that may have been replaced answers an offset past its log end with
+    /// `NotLeaderOrFollower`, because the new leader may have it.
     pub async fn read(&self, from: i64, max_bytes: usize) -> Result<Bytes, ResponseError> {
         self.read_isolated(from, max_bytes, Isolation::ReadUncommitted)
             .await

@@ -65,6 +65,8 @@ pub struct Replica {
 }
 
 impl Replica {
+    /// Creates this node's replica of one partition of `topic`. `group` is the partition's Raft group. `applied` gives
+    /// access to the offsets and producer state that result from its applied Raft entries.
     pub fn new(
         group: Arc<RaftGroup>,
         topic: Arc<TopicImage>,

@@ -39,8 +39,8 @@ mod disabled {
         false
     }
 
-    /// Always false: a stub for builds without planted bugs. In builds with such bugs, this function returns
-    /// whether the node has a disk quota.
+    /// A stub that always returns false. Only a planted bug needs to know whether the node has a disk quota, and this
+    /// build has no planted bugs.
     pub const fn has_quota() -> bool {
         false
     }
@@ -110,8 +110,8 @@ pub fn acks_as_follower() -> bool {
     planted(Bug::AckAsFollower)
 }
 
-/// Whether the planted bug `ack-before-sync` keeps this append in memory instead of writing it to disk. The node's
-/// next urgent write, such as a vote, flushes it. Every thousandth append is written at once to bound memory use.
+/// Whether the next log append should stay in memory instead of being written to disk. Always false unless the planted
+/// bug `ack-before-sync` is enabled. With that bug, only every thousandth call returns false, which bounds memory use.
 pub fn leaves_in_memory() -> bool {
     static APPENDS: TriggerCounter = TriggerCounter::new();
     planted(Bug::AckBeforeSync) && !APPENDS.is_nth(1000)
@@ -121,8 +121,10 @@ static LEAVING: AtomicBool = AtomicBool::new(false);
 /// Number of batches that were acked and dropped.
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-/// Delays the leadership transfers after SIGTERM if the planted bug `ack-while-leaving` is enabled. With that bug, a
-/// stopping node acks batches without storing them. The delay ends after 20 such batches or two seconds.
+/// Gives the planted bug `ack-while-leaving` time to take effect, by delaying the leadership transfers after SIGTERM.
+/// With that bug, a stopping node acks batches without storing them.
+///
+/// Waits for 20 such acks, but at most two seconds. Returns at once if the bug is not enabled.
 pub async fn delay_leader_transfer() {
     const ENOUGH: u64 = 20;
     if planted(Bug::AckWhileLeaving) {
@@ -156,10 +158,10 @@ pub fn takes_without_bound() -> bool {
     acks_at_append() || leads_alone()
 }
 
-/// Delays a follower before it applies an entry, if the deliberately planted bug `serve-before-own-commit` is active.
-/// It waits until the entry's records are three seconds old, so its state is still stale if it becomes the leader.
+/// Implements the planted bug `serve-before-own-commit`: keeps a follower behind, so that its state is stale if it
+/// becomes the leader. Waits until the records in the Raft entry `data` are three seconds old.
 ///
-/// A restarted node does not wait, so that it can catch up.
+/// Returns at once if the bug is disabled, or if this node has restarted and so must catch up.
 pub async fn before_apply(data: &[u8]) {
     const AGE: Duration = Duration::from_secs(3);
     if planted(Bug::ServeBeforeOwnCommit)
@@ -170,16 +172,16 @@ pub async fn before_apply(data: &[u8]) {
     }
 }
 
-/// Whether the leader of the Raft group `group` must still reject records in `term`. Always false unless the deliberate
-/// test bug `late-leader` is enabled, which delays newly elected leaders.
-///
-/// A partition's first leader is exempt, so that topic creation is not delayed.
+/// Whether the planted bug `late-leader` still makes the newly elected leader of `group` in `term` reject records.
+/// Always false if that bug is not enabled. The bug spares a partition's first leader, so that topic creation is not
+/// delayed.
 pub fn is_late(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
 
-/// Whether the leader of the Raft group `group` was just elected in `term`. Planted bugs use this to act right after
-/// a failover. True for two seconds after the first call with these arguments, but never in the group's first term.
+/// Whether the Raft group `group` has just failed over to the leader of `term`. Planted bugs use this to act right
+/// after a failover. True for two seconds from the first call with these arguments. Always false in term 1, whose
+/// election is not a failover.
 pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     const LATE: Duration = Duration::from_secs(2);
     static ELECTED: Mutex<BTreeMap<(GroupId, u64), Instant>> = Mutex::new(BTreeMap::new());
@@ -188,9 +190,9 @@ pub fn is_newly_elected(group: GroupId, term: u64) -> bool {
     term > 1 && since.elapsed() < LATE
 }
 
-/// Returns whether a fetch should reserve memory while it waits for records, to simulate the bug
-/// `waiting-fetch-keeps-memory`. The bug ends after eight seconds or a restart, so that the rest of the scenario does
-/// not time out.
+/// Whether the planted bug `waiting-fetch-keeps-memory` is active, which makes a fetch reserve memory while it waits
+/// for records. So that the scenario can still finish, the bug ends eight seconds after the first call, or when the
+/// node restarts.
 pub fn waits_with_memory() -> bool {
     const LASTS: Duration = Duration::from_secs(8);
     static FIRST_WAIT: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -227,8 +229,8 @@ pub fn election_delay(configured: Duration) -> Duration {
     configured
 }
 
-/// Whether this node must reject InitProducerId to simulate a bug. True after a restart if the test bug
-/// `no-id-after-restart` is enabled.
+/// Whether the planted bug `no-id-after-restart` makes this node reject InitProducerId. The bug takes effect once the
+/// node has restarted.
 pub fn withholds_producer_ids() -> bool {
     planted(Bug::NoIdAfterRestart) && is_restarted()
 }
@@ -291,10 +293,11 @@ pub fn hides_brokers(spec: &NodeSpec, live: usize) -> bool {
     planted(Bug::BrokersVanish) && live <= spec.peers.len()
 }
 
-/// Returns the broker port for a Metadata response: `port`, or `port + 1` if a deliberately planted bug applies.
+/// Returns the broker port to report in a Metadata response, normally `port`. `named_topics` is the number of topics
+/// that the request names.
 ///
-/// `wrong-port-after-restart` applies on a restarted node. `wrong-port-by-name` applies if the request names any
-/// topics.
+/// Two planted bugs change the result to `port + 1`: `wrong-port-after-restart` on a restarted node, and
+/// `wrong-port-by-name` if `named_topics` is above 0.
 pub fn reported_port(port: i32, named_topics: usize) -> i32 {
     let after_restart = planted(Bug::WrongPortAfterRestart) && is_restarted();
     port + i32::from(after_restart || planted(Bug::WrongPortByName) && named_topics > 0)
@@ -306,12 +309,11 @@ pub fn is_coordinator_dead() -> bool {
     planted(Bug::CoordinatorStaysDead) && is_restarted()
 }
 
-/// Sleeps for 100 ms if the planted bug `dedupe-lost-on-failover` is enabled. A leader calls this before it applies
-/// committed entries that it proposed. If it is killed during the sleep, producers get no ack and resend their batches,
-/// which exposes the bug.
+/// Delays acks by 100 ms if the planted bug `dedupe-lost-on-failover` is enabled. Killing the leader during the delay
+/// makes producers resend committed batches, which exposes the bug. The delay is longer than a commit takes, but too
+/// short for a request to time out.
 ///
-/// The sleep is longer than a commit takes on a busy machine, so some batch is always waiting. A request waits for two
-/// sleeps at most, so it does not time out.
+/// A leader calls this before it applies committed entries that it proposed.
 pub async fn before_own_apply() {
     if planted(Bug::DedupeLostOnFailover) {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -382,8 +384,8 @@ pub fn loaded_offset(offset: i64) -> i64 {
     offset
 }
 
-/// Returns `first_offset`, or `None` if the planted bug `open-transaction-forgotten` is enabled. `first_offset` is
-/// where an open transaction begins. The caller stores the result with a log segment.
+/// Returns the start offset to store on disk for an open transaction. This is normally `first_offset` unchanged. With
+/// the planted bug `open-transaction-forgotten` it is `None`, which means that no transaction is open.
 pub fn stored_transaction(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::OpenTransactionForgotten))
 }
@@ -403,8 +405,8 @@ pub fn accepts_old_epochs() -> bool {
 /// The last index of the metadata log when this process started; 0 on a node's first start.
 static HISTORY: AtomicU64 = AtomicU64::new(0);
 
-/// Stores the last index of the metadata log at process start. Planted bugs use it to tell whether the node has
-/// restarted.
+/// Stores `last`, the last index of the metadata log at process start (`None` if the log is empty). Planted bugs use it
+/// to tell whether the node has restarted.
 pub fn found_metadata(last: Option<u64>) {
     HISTORY.store(last.unwrap_or(0), Ordering::Relaxed);
 }
@@ -452,8 +454,8 @@ pub struct OffsetPredictor {
 impl OffsetPredictor {
     const IS_NEEDED: bool = cfg!(feature = "planted-bugs");
 
-    /// Predicts the base offset that a just-proposed Raft entry with `records` records will get. Deliberately planted
-    /// bugs use it to ack before the entry is committed. `log_end` is the log end offset before the proposal.
+    /// Predicts the base offset of a newly proposed Raft entry, so that a planted bug can ack the entry before it is
+    /// committed. `log_end` is the log end offset before the proposal, and `records` is the entry's record count.
     pub fn predict(&mut self, log_end: i64, records: i64) -> i64 {
         let base = self.predict_dropped(log_end, records);
         if Self::IS_NEEDED {
@@ -462,17 +464,16 @@ impl OffsetPredictor {
         base
     }
 
-    /// Reserves offsets for a batch of `records` records and returns the first one. A planted bug uses it to ack a
-    /// batch that it never writes to the log.
+    /// Invents a base offset for a batch that a planted bug acks but never writes. Reserves `records` offsets, starting
+    /// at `log_end` or after the offsets already predicted, whichever is higher.
     pub fn predict_dropped(&mut self, log_end: i64, records: i64) -> i64 {
         let base = self.next.max(log_end);
         self.next = base + records;
         base
     }
 
-    /// Removes and returns the predicted base offset of the oldest pending Raft entry, or `None` if there is no
-    /// prediction. Call this when that entry commits or fails. Only planted bugs predict offsets, in order to ack
-    /// records too early.
+    /// Removes and returns the base offset that [`Self::predict`] predicted for the oldest pending Raft entry. Call
+    /// this when that entry commits or fails. Returns `None` if no prediction is stored.
     pub fn complete(&mut self) -> Option<i64> {
         self.bases.pop_front()
     }

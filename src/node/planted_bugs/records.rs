@@ -31,8 +31,8 @@ pub fn is_due(batch: &[u8]) -> bool {
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
 }
 
-/// Returns `batches` with about one in 100 record values corrupted, for the planted bug `replica-diverges`. Only
-/// followers are affected. The leader's batches, which have no leader epoch yet, are returned unchanged.
+/// Implements the planted bug `replica-diverges`. On a follower, returns `batches` with about one in 100 record values
+/// corrupted. On the leader, returns them unchanged.
 pub fn diverged(batches: Bytes) -> Bytes {
     let split = records::split(batches.clone()).unwrap_or_default();
     let is_stamped = |batch: &Bytes| batch.get(EPOCH).is_some_and(|epoch| epoch != [0xff; 4]);
@@ -64,8 +64,8 @@ pub fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
     Some(wrong.freeze())
 }
 
-/// Returns a copy of the batch without its last record, whose offset and sequence number stay in use. `None` if the
-/// batch is compressed, empty or malformed.
+/// Returns a copy of `batch` without its last record, so that a planted bug can lose that record. The header keeps its
+/// original range of offsets and sequence numbers. Returns `None` if the batch is compressed, empty or malformed.
 pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     let header = BatchHeader::parse(batch).ok()?;
     if header.compression().ok()? != Compression::None {

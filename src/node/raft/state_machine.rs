@@ -218,11 +218,10 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
     Ok(Some(Snapshot { meta, snapshot }))
 }
 
-/// Whether the replica on `node` is the only voter of its Raft group. `vote` and `stored` are the replica's saved vote
-/// and membership.
+/// Whether the replica on `node` is the only voter in `stored`, its saved Raft membership.
 ///
-/// The replica must also have voted for that voter. This matters when a partition moves back to `node`: the copied log
-/// still lists the node's former replica, which must not count.
+/// The voter's member id must match the one in `vote`, the replica's saved vote. The node id is not enough: after a
+/// partition has moved away and back, `stored` may still list the node's former replica.
 pub fn is_only_voter(node: NodeId, vote: SavedVote, stored: StoredMembers) -> bool {
     let voters = match stored {
         StoredMembers::Entry(entry) => types::decode_voters(&entry),

@@ -57,8 +57,8 @@ const NO_LEASE: u64 = 10 * 365 * 24 * 3_600_000;
 /// timeout is only for peers that hang.
 pub const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The openraft settings that all Raft groups use. They turn off openraft's automatic elections, heartbeats and
-/// snapshots.
+/// The openraft settings that all Raft groups use. Automatic elections, heartbeats and snapshots are off, because the
+/// node itself decides when they are needed.
 pub fn raft_config() -> Arc<Config> {
     let config = Config {
         // openraft's timers are off. `election_timeout_min` limits how long a leadership transfer

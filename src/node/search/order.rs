@@ -22,8 +22,8 @@ pub enum ValueClass {
     Text,
 }
 
-/// Merges the hits of several shards, given as (shard index, hits), in the query's sort order. Returns the best
-/// `query.top`.
+/// Merges the search hits of several partitions in the query's sort order, and returns the first `query.top` hits. Each
+/// element of `found` has a partition's index in the list of searched partitions, and its hits.
 pub fn merged(found: Vec<(usize, Vec<Hit>)>, query: &SearchQuery) -> Vec<ShardHit> {
     let mut all: Vec<ShardHit> = found
         .into_iter()
@@ -43,8 +43,8 @@ pub fn trim(mut found: Vec<&mut PartitionHits>, query: &SearchQuery) {
     }
 }
 
-/// Orders two (shard index, hit) pairs by the query's sort keys, or by descending score if it has none. Shard and
-/// offset break ties.
+/// Orders two search hits by the query's sort keys, or by descending score if it has none. Each hit is paired with its
+/// partition's index in the list of searched partitions. Ties are broken by that index, then by offset.
 pub fn compare(a: (usize, &Hit), b: (usize, &Hit), query: &SearchQuery) -> Ordering {
     let position = |(shard, hit): (usize, &Hit)| (shard, hit.offset);
     let by_position = position(a).cmp(&position(b));

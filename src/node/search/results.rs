@@ -127,7 +127,7 @@ pub fn add_field_type(mapping: &mut FieldTypes, path: &str, kind: FieldType) {
     }
 }
 
-/// Merges `more` into `mapping`. A path with two different types gets a type that includes both.
+/// Adds the JSON field types in `more` to `mapping`. If they disagree about a field, it gets a type that covers both.
 pub fn add_field_types(mapping: &mut FieldTypes, more: &FieldTypes) {
     for (path, kind) in more {
         add_field_type(mapping, path, *kind);

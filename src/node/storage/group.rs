@@ -149,14 +149,13 @@ impl GroupLog {
         self.shared().queue.wait_for_capacity().await;
     }
 
-    /// Appends Raft entries, which must continue the log without a gap. Calls `done` once they are synced.
+    /// Appends Raft entries, which must continue the log without a gap. Calls `done` once they are synced. On an error,
+    /// nothing is appended and `done` is not called.
     ///
-    /// In a log of records, every batch gets its base offset and the entry's term as its leader epoch. A batch with a
-    /// leader epoch other than -1 already got both values from a leader. If they differ from the values expected here,
-    /// the logs have diverged (`InvalidData`).
+    /// Sets the base offset and leader epoch (the entry's term) of each Kafka record batch in the entries. Fails with
+    /// `InvalidData` if the leader has already set different values, because the two logs have then diverged.
     ///
-    /// On an error nothing was appended, and `done` is not called. This call never waits: callers await
-    /// [`GroupLog::wait_for_capacity`] first, and a full queue is an error (`StorageFull`).
+    /// Fails with `StorageFull` if the write queue is full, so await [`GroupLog::wait_for_capacity`] first.
     pub fn append(&self, entries: Vec<LogEntry>, done: OnSynced) -> io::Result<()> {
         let shared = self.shared();
         shared.queue.check_capacity()?;
@@ -268,8 +267,9 @@ impl GroupLog {
         Ok((row.end_offset(), row.end_position()))
     }
 
-    /// Removes the entries up to `upto`. Readers no longer see them; sealed segments are deleted later, as whole files.
-    /// The log start moves to the first remaining offset. Fails if `upto` is past the end of the log.
+    /// Removes the entries up to and including `upto`, and moves the log start to the first remaining offset. Readers
+    /// stop seeing the entries at once, but their disk space is freed later. Fails if `upto` is past the end of the
+    /// log.
     pub fn purge(&self, upto: LogPosition) -> io::Result<()> {
         let mut visible = self.lock()?;
         if visible.view.purged >= Some(upto) {

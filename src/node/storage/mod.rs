@@ -307,8 +307,8 @@ impl Storage {
         self.shared().disk.capacity.space()
     }
 
-    /// Reads the data directory's quota again. If there is one, measures the size of the stored files. Blocks
-    /// on file reads. Fails if the quota file is unreadable or invalid.
+    /// Updates how much space is left under the quota that simulates a full disk. Rereads the quota file and, if a
+    /// quota is set, measures the stored files. Does blocking I/O. Fails if the quota file is unreadable or invalid.
     pub fn measure_space(&self) -> io::Result<()> {
         self.shared().disk.capacity.measure()
     }

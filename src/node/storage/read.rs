@@ -84,8 +84,8 @@ impl GroupLog {
         self.reader().batches(from, below, max_bytes)
     }
 
-    /// Searches `offsets` for the first batch with a timestamp of at least `timestamp`. Returns its base offset, which
-    /// may lie before the range, or `None` if there is no such batch.
+    /// Returns the base offset of the first batch that overlaps `offsets` and has a timestamp of at least `timestamp`
+    /// (Unix time in ms). Returns `None` if there is no such batch.
     ///
     /// Does blocking I/O. Fails if a segment is damaged or cannot be read.
     pub fn batch_with_timestamp(

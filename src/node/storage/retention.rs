@@ -50,9 +50,8 @@ fn uncompacted(view: &LogView) -> impl Iterator<Item = &Segment> {
 }
 
 impl GroupLog {
-    /// Gives segments without record timestamps an age, so that retention can expire them. Such a segment is dated
-    /// `now_ms` if it is new or has grown since the last call. Kafka uses the file's modification time for this
-    /// purpose.
+    /// Assigns a timestamp to each segment whose records have none, so that retention can expire it. Such a segment
+    /// gets `now_ms` (Unix time) if it is new or has grown since the last call.
     pub fn date_segments(&self, now_ms: i64) {
         let visible = &mut *self.inner.lock();
         let segments = visible.view.compacted.iter().chain(kept(&visible.view));
@@ -63,9 +62,9 @@ impl GroupLog {
         visible.first_seen = ends.map(seen).collect();
     }
 
-    /// Returns the log end offset if retention should delete every record: all have expired, or `retention_bytes` is 0.
-    /// The leader then moves the log start offset there, because the active segment cannot be deleted. Returns `None`
-    /// otherwise, or if the log is empty.
+    /// Returns the log end offset if retention should delete every record, because all have expired or
+    /// `limits.retention_bytes` is 0. The leader then makes that offset the log start offset. `None` if any record must
+    /// be kept, or the log is empty.
     pub fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
         let visible = self.inner.lock();
         let mut end = visible.log_start();
@@ -86,11 +85,11 @@ impl GroupLog {
         (end > visible.log_start()).then_some(end)
     }
 
-    /// Returns the position up to which retention may delete the log, or `None` if nothing may be deleted. The position
-    /// is always the end of a segment for which a snapshot exists.
+    /// Returns the position up to which retention may delete the log, or `None` if nothing may be deleted. Retention
+    /// deletes the oldest segments that exceed `limits`, or that clients and followers no longer need.
     ///
-    /// A segment may be deleted if it exceeds one of the `limits`, or if clients and followers no longer need it. It
-    /// must also be closed to appends, and end at or before the Raft commit index `committed`.
+    /// The position is the end of a closed segment, at or before the Raft commit index `committed`. A snapshot exists
+    /// at that position to replace the deleted entries.
     pub fn retention_point(&self, limits: RetentionLimits, committed: u64) -> Option<LogPosition> {
         let visible = self.inner.lock();
         let view = &visible.view;
@@ -146,9 +145,8 @@ impl GroupLog {
         }
     }
 
-    /// Allows retention to delete the original Raft entries before `offset` that have already been compacted. Until
-    /// this call, the originals are kept so that a lagging follower can catch up without copying all compacted
-    /// segments.
+    /// Allows retention to delete the Raft entries before `offset` of which a compacted copy exists. Until this call
+    /// they are kept, so that a lagging follower can catch up from them instead of copying all compacted segments.
     pub fn release_compacted(&self, offset: i64) {
         let mut visible = self.inner.lock();
         visible.released_before = visible.view.compacted_end().min(offset);

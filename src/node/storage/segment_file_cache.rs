@@ -72,9 +72,8 @@ impl SegmentFileCache {
         self.open().files.retain(|path, _| !inside(path));
     }
 
-    /// Reads `count` rows of a segment's index file, starting with the row of entry `index`.
-    ///
-    /// Fails if a row is damaged, so a read never returns a wrong entry.
+    /// Reads `count` rows of the index file of `segment`, which is in `directory`. Each row describes one Raft entry,
+    /// and `index` is the Raft index of the first one to read. Fails if the file cannot be read or a row is damaged.
     pub fn rows(
         &self,
         group: GroupId,

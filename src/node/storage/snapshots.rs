@@ -60,8 +60,8 @@ impl SnapshotFiles {
         }
     }
 
-    /// Finds the snapshot files of a Raft group. Returns the intact snapshots, and an error message for each damaged
-    /// one. Damaged files are renamed. Fails if the directory or a file cannot be read.
+    /// Finds and verifies the snapshot files of a Raft group. Returns the intact snapshots, and an error message for
+    /// each damaged one. Fails if the directory or a file cannot be read.
     pub fn find(disk: &Arc<Disk>, group: GroupId) -> io::Result<(Self, Vec<String>)> {
         let snapshots = Self::new(disk, group);
         let mut damaged = Vec::new();

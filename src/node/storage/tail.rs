@@ -23,9 +23,9 @@ pub struct TailEntry {
 pub struct Tail(VecDeque<TailEntry>);
 
 impl Tail {
-    /// Appends an entry to the in-memory end of the log. `row` describes the entry's position, and `group_seq` is the
-    /// sequence number of its write-ahead log record. The entry stays in memory until [`Self::evict`] reaches that
-    /// number.
+    /// Appends an entry to the in-memory end of the log. `row` describes the entry's position. `group_seq` is the
+    /// sequence number of its write-ahead log record, which [`Self::evict`] uses to decide when to drop the entry from
+    /// memory.
     pub fn push(&mut self, row: IndexRow, payload: Bytes, group_seq: u64) {
         self.0.push_back(TailEntry {
             row,
@@ -65,8 +65,8 @@ impl Tail {
         self.0.truncate(kept);
     }
 
-    /// Drops the log entries with a sequence number up to and including `group_seq` from memory. They must already be
-    /// written to segment files.
+    /// Drops the cached log entries whose write-ahead log records have a sequence number of at most `group_seq`. The
+    /// entries must already be written to segment files.
     pub fn evict(&mut self, group_seq: u64) {
         let written = self.0.partition_point(|entry| entry.group_seq <= group_seq);
         self.0.drain(..written);

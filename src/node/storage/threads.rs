@@ -38,10 +38,10 @@ pub struct SyncedBatch {
     ops: Vec<WriteOp>,
 }
 
-/// Runs the thread that writes queued operations to the write-ahead log and acknowledges them. It then sends them to
-/// `flusher`, the thread that writes the segment files.
+/// Runs the storage's writer thread until the write queue is closed. The thread writes queued operations to `wal`,
+/// reports their completion, and sends them through `flusher` to the thread that writes the segment files.
 ///
-/// Returns when the queue is closed. An I/O error stops the storage and fails the pending operations.
+/// An I/O error stops the storage and fails the pending operations.
 pub fn write(shared: &StorageContext, mut wal: Wal, flusher: &Sender<SyncedBatch>) {
     if let Err(error) = wal.warm_up() {
         shared.queue.fail(&error);
@@ -110,8 +110,9 @@ pub struct Flusher {
 }
 
 impl Flusher {
-    /// Creates the state of the flusher thread, which writes log entries to segment files after they are in the WAL. It
-    /// starts at `wal_position`, where recovery ended. A checkpoint is due after `checkpoint_bytes` of writes.
+    /// Creates the state of the flusher thread, which copies entries from the write-ahead log to segment files.
+    /// `wal_position` is where recovery stopped reading that log. After `checkpoint_bytes` of writes, the thread syncs
+    /// the segment files (a checkpoint).
     pub fn new(
         shared: Arc<StorageContext>,
         segment_writer: SegmentWriter,

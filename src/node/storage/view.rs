@@ -86,9 +86,8 @@ pub struct LogView {
 }
 
 impl LogView {
-    /// Returns the paths of a segment's files in `directory`, as (data file, index file) pairs. A partition's log has
-    /// one pair. The metadata log has a second pair as a backup, because it is small and the node cannot find its
-    /// records without it.
+    /// Returns the paths of a segment's files in `directory`, as (data file, index file) pairs. A segment of a
+    /// partition's log has one pair. A segment of the metadata log has a second pair, which is a backup copy.
     pub fn files(&self, directory: &str, segment: &Segment) -> Vec<(String, String)> {
         let data = format!("{directory}/{}", segment.data_file());
         let rows = format!("{directory}/{}", segment.row_file());

@@ -233,9 +233,10 @@ impl Wal {
     }
 
     /// Appends `records` to the write-ahead log as one batch, counts the write in `stats`, and returns the position
-    /// after the batch. Syncs if the sync mode requires it or the batch contains a Raft vote.
+    /// after the batch. Fails on an I/O error.
     ///
-    /// Fails if the write, the sync or the creation of the next file fails.
+    /// The configured `SyncMode` decides whether the batch is synced. A batch with a Raft vote is always synced, so
+    /// that the node cannot vote twice in a term.
     pub fn write(
         &mut self,
         records: &[&WalRecord],

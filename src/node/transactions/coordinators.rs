@@ -44,7 +44,8 @@ pub struct TransactionCoordinators {
 }
 
 impl TransactionCoordinators {
-    /// Creates this node's transaction coordinators. Each starts with its first request or with [`Self::run`].
+    /// Creates this node's transaction coordinators without starting them. A coordinator starts when it receives its
+    /// first request, or when [`Self::run`] starts it.
     pub fn new(cluster: Cluster) -> Self {
         let (settings, nodes) = (&cluster.spec().settings, cluster.spec().node_ids().len());
         let topic = InternalTopic::new(STATE_TOPIC, settings.transaction_topic(nodes));

@@ -60,8 +60,9 @@ impl OpenTransaction {
     }
 }
 
-/// Whether another node sent this ListTransactions request to find orphaned transactions. These are open transactions
-/// that would never end, because their records were lost. A tagged field distinguishes such a request from a client's.
+/// Whether this ListTransactions request comes from a node that searches for orphaned transactions, rather than from a
+/// client. A transaction is orphaned if it stays open forever because its end marker or its coordinator's state was
+/// lost.
 pub fn is_query(request: &ListTransactionsRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&PARTITION)
 }

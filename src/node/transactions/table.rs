@@ -103,9 +103,9 @@ impl TransactionTable {
         });
     }
 
-    /// Starts to commit or abort the transaction of the transactional id `id`, as `ending` specifies (EndTxn, KIP-98).
-    /// Queues the write to the transaction log in `effects`. If there is nothing to write, queues the response to
-    /// `request` instead.
+    /// Handles EndTxn (KIP-98): starts to commit or abort the transaction with the transactional id `id`, as `ending`
+    /// specifies. Adds the next step to `effects`: a write to the transaction log or, if `request` is rejected or
+    /// changes nothing, its response.
     pub fn end(&mut self, id: &str, ending: &Ending, request: RequestId, effects: &mut Effects) {
         let now_ms = effects.now.wall_ms;
         self.change(id, request, effects, |transaction| {
@@ -197,8 +197,9 @@ impl TransactionTable {
         pending.collect()
     }
 
-    /// Marks the transaction `ended` as complete. Call this after its commit or abort markers are written. Queues the
-    /// log write in `effects`, or the response to `request` if there is nothing to write.
+    /// Marks the transaction `ended` as complete. Call this after its commit or abort markers are written. The
+    /// resulting log write or response is queued in `effects`; `request` identifies the caller that awaits the
+    /// response.
     ///
     /// Repeated or late calls are safe: they never complete a newer transaction.
     pub fn complete(&mut self, ended: &PendingMarkers, request: RequestId, effects: &mut Effects) {

@@ -206,8 +206,8 @@ impl Transaction {
 
     /// Returns the state change with which the coordinator aborts the open transaction, such as after a timeout.
     ///
-    /// The change bumps the producer epoch, just as the producer's own EndTxn request would (KIP-890). The producer can
-    /// therefore still send its abort and continue with the new epoch.
+    /// The change bumps the producer epoch as if the producer had requested the abort (KIP-890). If the producer later
+    /// does request it, that request succeeds and returns the new epoch.
     pub fn abort(&self, now_ms: i64) -> Change {
         let ending = Ending {
             producer: self.producer(),
@@ -324,11 +324,12 @@ impl Transaction {
             && self.stored.partitions.iter().any(has_later_loss)
     }
 
-    /// Returns the state change to store for an EndTxn request, which begins the commit or abort. For a retry of a
-    /// completed request, returns `Step::Done`: there is nothing to store.
+    /// Handles an EndTxn request: returns the state change that begins the commit or abort, for the caller to store.
+    /// Returns `Step::Done` for a retry of a completed request.
     ///
-    /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. With the
-    /// KIP-890 protocol, an abort needs no open transaction.
+    /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. A KIP-890
+    /// producer may abort without an open transaction, because it cannot always know whether its Produce request opened
+    /// one.
     pub fn end(&self, ending: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
         self.check_settled()?;
         let is_repeated = self.check_ending(ending)?;

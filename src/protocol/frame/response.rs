@@ -11,10 +11,10 @@ use super::{FrameError, RequestHead, guard, length};
 /// a body of version 0 (KIP-511).
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// Encodes the response to a request with this header, including its length field.
+/// Encodes `body` as a length-prefixed response to the request with the header `head`. Fails if `body` sets a field
+/// that the API version in `head` does not have.
 ///
-/// Fails if a field is set that the version does not have. If the version of an ApiVersions request
-/// is not supported, the caller must pass a header with version 0.
+/// To reject an unsupported version of ApiVersions, set the version in `head` to 0, which every client can read.
 pub fn encode_response(head: &RequestHead, body: &ResponseKind) -> Result<Bytes, FrameError> {
     let key = head.supported_api()?;
     let header = ResponseHeader::default().with_correlation_id(head.correlation_id);

@@ -23,7 +23,8 @@ const XERIAL_BLOCK: usize = 32 << 10;
 /// declares a better one is rejected before memory is allocated for it.
 const SNAPPY_BEST_RATIO: usize = 22;
 
-/// Decompresses the records of one batch. Fails if the data is corrupt or expands beyond the size limit.
+/// Decompresses the records of one batch. Fails if the data is corrupt or expands to more than [`MAX_DECOMPRESSED`]
+/// bytes.
 pub fn decompress(codec: Compression, data: &[u8]) -> Result<Vec<u8>, RecordError> {
     match codec {
         Compression::None => Ok(data.to_vec()),

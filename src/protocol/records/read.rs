@@ -127,9 +127,10 @@ pub struct RecordsSummary {
     pub min_timestamp: i64,
 }
 
-/// Validates the records of one complete batch from a producer, and returns the range of their timestamps. Fails on a
-/// wrong record count, offset deltas other than 0, 1, 2 and so on, malformed data, too many headers or linked LZ4
-/// blocks.
+/// Validates the records of one complete batch from a producer, and returns the range of their timestamps.
+///
+/// Fails on malformed data, a wrong record count, more than `MAX_HEADERS` headers, or offset deltas that do not count
+/// up from 0. Also rejects LZ4 compression with linked blocks, which Kafka's Java consumer cannot read.
 pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
     let (header, packed) = open(batch)?;
     let body = match header.compression()? {

@@ -112,8 +112,8 @@ impl Recording {
 /// Compares an application's recorded Kafka traffic with the topics' contents, and returns a report of the problems
 /// found. Fails if the traffic or the topics cannot be read.
 ///
-/// Gives the application up to `options.settle` to finish its work. First waits for the topics in `options.rules` to
-/// stop growing. Then repeats the check while records are missing and a client is still connected.
+/// Waits up to `options.settle` for an application that is still writing records, so that they are not reported as
+/// missing.
 pub async fn verdict(
     handle: &ClusterHandle,
     spec: &ClusterSpec,

@@ -81,8 +81,8 @@ impl StoredBatch {
 }
 
 impl PartitionLog {
-    /// Creates an empty log for the batches read from one partition. The user's rules match an application's input
-    /// records to its output records by id. Each of `sides` tells how one rule gets that id from this topic's records.
+    /// Creates an empty in-memory copy of a partition's log, for checking `--expect` rules such as `orders ->
+    /// invoices`. `sides` are the halves of those rules that name this partition's topic.
     pub fn new(sides: impl Iterator<Item = Side>) -> Self {
         Self {
             sides: sides.collect(),

@@ -188,9 +188,9 @@ impl RoundStatus {
 }
 
 impl CrashTestResult {
-    /// Withdraws a pass of the crash test round `kill-before-produce`. Call this if the application committed input
-    /// offsets before it produced the output. A kill between those two steps would lose records, so the round passed
-    /// only by luck.
+    /// Records that the application committed input offsets before it produced the output. A kill between those two
+    /// steps would lose records. So if the crash test round `kill-before-produce` passed, that was luck, and its status
+    /// changes to `Missed`.
     pub fn note_early_commit(&mut self) {
         for result in &mut self.rounds {
             if result.round == Round::KillBefore(FaultApi::Produce)

@@ -127,9 +127,9 @@ impl Side {
         prefixes.find(|name| exists(name))
     }
 
-    /// Returns the path of the JSON field that identifies the records of `topic`. For example, the side `orders.id`
-    /// gives `id` for the topic `orders`. Returns `None` if this side of the rule names no field of `topic`; a plain
-    /// `orders` identifies records by their keys.
+    /// Returns the path of the JSON field that identifies the records of `topic`, according to this side of an
+    /// `--expect 'INPUT -> OUTPUT'` rule. For example, `orders.id` gives `id` for the topic `orders`. Returns `None` if
+    /// this side names no field of `topic`.
     pub fn field(&self, topic: &str) -> Option<&str> {
         let Self::Topic(text) = self else { return None };
         text.strip_prefix(topic)?.strip_prefix('.')

@@ -113,8 +113,8 @@ impl TopicReader {
         .await
     }
 
-    /// Waits until the high watermarks of the topics that `rules` name stop moving. Returns `false` if `deadline`
-    /// passes first. Fails if the watermarks cannot be read in time.
+    /// Waits until the topics named in `rules` are quiet: their high watermarks stay unchanged for [`QUIET`]. Returns
+    /// `false` if `deadline` passes first. Fails if reading the high watermarks times out.
     pub async fn wait_until_quiet(
         &self,
         rules: &[Rule],
@@ -133,10 +133,12 @@ impl TopicReader {
     }
 
     /// Updates `topics` with the cluster's new records and committed offsets. The application's recorded `traffic` and
-    /// the `rules` determine which topics and consumer groups are read. Fails if the cluster cannot be read in time, or
-    /// if an external command in `rules` fails.
+    /// the user's `--expect` `rules` determine which topics and consumer groups are read. A rule may name a shell
+    /// command that lists record ids in place of a topic; such commands are run too. Fails if a command fails or
+    /// reading times out.
     ///
-    /// Offsets are read before records, so that every input that the application has committed is seen with its output.
+    /// Offsets are read before records. Otherwise an input committed between the two reads could seem to have no
+    /// output.
     pub async fn update(
         &self,
         topics: &mut Topics,

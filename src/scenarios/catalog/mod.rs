@@ -78,8 +78,8 @@ pub fn for_existing_cluster() -> Vec<Scenario> {
         .collect()
 }
 
-/// Completes the header of a history file in the old format: marks the checks that do not apply to its scenario as
-/// skipped. Does nothing if the scenario is unknown, or if the header has `limits`, which only the new format has.
+/// Upgrades the header of a history file in the old format: marks the checks that do not apply to the recorded scenario
+/// as skipped. Does nothing if the header has the current format or names an unknown scenario.
 pub fn complete_older_header(header: &mut Header) {
     if let (None, Ok(scenario)) = (header.limits, find(&header.scenario)) {
         let nodes = header.nodes.len() as u16;

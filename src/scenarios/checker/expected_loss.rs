@@ -11,11 +11,11 @@ use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{History, Phase, ProduceOutcome};
 
-/// Rechecks a run in which the broker lost acked records but is allowed to, treating those records as never acked. The
-/// returned report marks the loss as expected. `strict` has the record counts of the normal check, which found the
-/// loss.
+/// Rechecks `history` for an engine that is allowed to lose acked records during faults. Treats the lost records as
+/// never acked, and returns a report that marks their loss as expected. `strict` has the record counts from the first
+/// check, which allowed no loss.
 ///
-/// Returns `None` if no loss is allowed, no record was lost, or no injected fault is known to have taken effect.
+/// Returns `None` if the engine allows no loss, no record was lost, or no injected fault is known to have taken effect.
 pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict

@@ -189,7 +189,7 @@ impl ViolationLocation {
         }
     }
 
-    /// Adds the value that the violation is about.
+    /// Sets which test record the violation is about. `value` is the unique id that the scenario gave the record.
     pub fn with_value(self, value: ValueId) -> Self {
         Self {
             value: Some(value),
@@ -207,6 +207,7 @@ impl ViolationLocation {
 }
 
 impl<'a> ViolationLog<'a> {
+    /// Creates an empty log for the violations of `invariant` in the history that `facts` indexes.
     pub fn new(invariant: Invariant, facts: &HistoryIndex<'a>) -> Self {
         Self {
             invariant,
@@ -219,8 +220,9 @@ impl<'a> ViolationLog<'a> {
         }
     }
 
-    /// Records a violation of the checked invariant at `place`. `what` builds the description from the partition's
-    /// name. Only the first few violations are described; later ones are just counted.
+    /// Records a violation of the checked invariant at `place`. `what` receives the name of the partition in `place`
+    /// (empty if there is none), and returns the description. Only the first [`KEPT`] violations are described; later
+    /// ones are just counted.
     pub fn broken(&mut self, place: ViolationLocation, what: impl FnOnce(&str) -> String) {
         self.broken += 1;
         if self.anomalies.len() >= KEPT {

@@ -53,8 +53,9 @@ pub enum EventError {
     Over,
 }
 
-/// Checks that `event` may be appended to `history`. Fails if the history has ended or would hold too many records.
-/// Also fails on impossible data, such as an unknown partition or a response that precedes its request.
+/// Checks that `event` may be appended to `history`. Fails if the history has ended, or its events would cover more
+/// than `MAX_RECORDS` Kafka records. Also fails on impossible data, such as an unknown partition or a response that
+/// precedes its request.
 pub fn check(history: &History, event: &Event) -> Result<(), EventError> {
     if history.end.is_some() {
         return Err(EventError::Over);

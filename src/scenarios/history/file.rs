@@ -176,11 +176,10 @@ pub enum HistoryError {
 /// The beginning of the closing line, the only line after the header that is not an event.
 const CLOSED: &[u8] = b"{\"closed\":";
 
-/// Reads a history.
+/// Reads a scenario's history from `file`. Fails on an I/O error, an empty file, an invalid line or a wrong checksum.
 ///
-/// If the closing line is missing, the scenario did not end normally, or the file was truncated.
-/// [`History::end`] is then `None`, even if the last event is [`Event::End`]. Fails on an I/O error, an empty
-/// file, an invalid line or a wrong checksum.
+/// A complete file ends with a checksum line. A file without that line, as after a crash, is still accepted, but
+/// [`History::end`] is then `None`.
 pub fn read_history(file: impl Read) -> Result<History, HistoryError> {
     let mut lines = Lines::new(file);
     let Some(first) = lines.next()? else {

@@ -108,8 +108,7 @@ impl MinimumEvidence {
         }
     }
 
-    /// Returns what a scenario must record before it can pass: a minimum number of acks, and at least `faults` injected
-    /// faults.
+    /// Returns what a scenario must record before it can pass: at least `LEAST_ACKS` acks and `faults` injected faults.
     pub fn faults(faults: u32) -> Self {
         Self {
             faults,

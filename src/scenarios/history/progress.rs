@@ -148,9 +148,11 @@ pub enum DelaySource {
     Sync,
 }
 
-/// Returns the extra time to allow for a client's `wait` because the test machine stalled. Only the `delays` during or
-/// shortly before the wait count. The result is a weighted sum of the longest timer delay and the longest disk sync
-/// delay.
+/// Returns how much to extend a client's time limit, so that a slow test machine does not fail the scenario. `wait` is
+/// the period in which the client waited, and `delays` are the machine's measured timer and disk sync delays.
+///
+/// A delay counts if it overlaps `wait`. It also counts if it ended at most `DELAY_COUNTS_FOR` earlier, because it
+/// leaves a backlog.
 pub fn extension(delays: &[MachineDelay], wait: &Range<Micros>) -> Duration {
     let longest = |source| {
         let overlapping = delays.iter().filter(|delay| {

@@ -208,12 +208,13 @@ pub struct ValuesFromOffset(
 );
 
 impl ValuesFromOffset {
-    /// Returns the ids of these test record values, as a range.
+    /// Returns the range of ids that identify these test records, without their offsets.
     pub fn range(self) -> ValueRange {
         ValueRange(self.1, self.2)
     }
 
-    /// Returns each offset in this range of consecutive records, with the id of the record value at that offset.
+    /// Returns an (offset, id) pair for each of these consecutive records. The id is the unique number that the test
+    /// producer gave to the record's value.
     pub fn pairs(self) -> impl Iterator<Item = (i64, ValueId)> {
         (self.0..).zip(self.range().ids())
     }
@@ -257,8 +258,8 @@ pub enum UnexpectedKind {
 }
 
 impl Records {
-    /// Appends a record to the list, which is stored as ranges of consecutive offsets and value ids. A record that
-    /// continues the last range extends it.
+    /// Appends the record at `offset` to this list. `value` is the unique number that the test producer put into the
+    /// record.
     pub fn push(&mut self, offset: i64, value: ValueId) {
         if let Some(last) = self.values.last_mut()
             && last.end() == offset
@@ -270,8 +271,8 @@ impl Records {
         self.values.push(ValuesFromOffset(offset, value, 1));
     }
 
-    /// Notes that the leader epoch `epoch` begins at `offset`. Does nothing if the last entry has the same epoch, or
-    /// begins at or after `offset`, so the list stays sorted.
+    /// Notes that the leader epoch `epoch` begins at `offset`. Calls must come in offset order: a call is ignored if
+    /// the last noted epoch begins at or after `offset`, or equals `epoch`.
     pub fn push_epoch(&mut self, offset: i64, epoch: i32) {
         if (self.epochs.last()).is_none_or(|last| last.1 != epoch && last.0 < offset) {
             self.epochs.push(LeaderEpochStart(offset, epoch));

@@ -31,7 +31,8 @@ impl ValueId {
         Self(u64::from(lane) << Self::SEQUENCE_BITS | sequence)
     }
 
-    /// Parses a name such as `v3.17`. Returns `None` for other strings.
+    /// Parses the text form of a test record's id, such as `v3.17`: position 17 in lane 3. A lane is what one producer
+    /// sends to one partition. Returns `None` if `name` is not a valid id.
     pub fn named(name: &str) -> Option<Self> {
         let (lane, sequence) = name.strip_prefix('v')?.split_once('.')?;
         let (lane, sequence) = (lane.parse().ok()?, sequence.parse().ok()?);
@@ -65,7 +66,7 @@ impl ValueRange {
         (position < u64::from(self.1)).then_some(position as i64)
     }
 
-    /// Iterates over the value ids in this range, in ascending order.
+    /// Iterates over the ids in this range, in ascending order. Each id identifies one test record of a scenario.
     pub fn ids(self) -> impl Iterator<Item = ValueId> {
         (self.0.0..self.0.0 + u64::from(self.1)).map(ValueId)
     }

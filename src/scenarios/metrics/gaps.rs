@@ -37,8 +37,7 @@ pub struct Gap {
 
 impl ClientProgress<'_> {
     /// Converts `gap`, a stall of this client, to an interval for the report, labeled with the client and its
-    /// partition. The interval ends when the stall ends. Its length excludes any time in which the scenario allowed the
-    /// client to stall.
+    /// partition. If the scenario allowed part of the stall, the interval starts later by that amount.
     pub fn interval(&self, history: &History, gap: &Gap) -> Interval {
         let partition = history.name_of(self.span.partition);
         Interval {
@@ -181,9 +180,9 @@ fn first_offsets(history: &History, partition: TopicPartition) -> HashMap<ValueI
     offsets
 }
 
-/// Returns a consumer's progress in a partition as timestamped offsets, in recorded order. For
-/// `LoadClient::GroupCommits`, these are the accepted offset commits. For other clients, they are the end offsets of
-/// their reads.
+/// Returns the offsets that `client` reached in a partition, each with its time, in recorded order. Each read yields
+/// the offset after its last record. If `client` is `LoadClient::GroupCommits`, returns the consumer group's
+/// successfully committed offsets instead.
 pub fn reached(
     history: &History,
     client: LoadClient,

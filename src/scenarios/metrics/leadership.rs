@@ -23,8 +23,8 @@ pub struct LeaderLoss<'a> {
     survivors: Vec<NodeId>,
 }
 
-/// Finds each case in which a fault stopped or isolated a partition's leader. Leaves out cases in which the partition
-/// lost its majority before it had a new leader.
+/// Finds each case in which a fault stopped or isolated a partition's leader. Leaves out cases in which no failover was
+/// possible, because a majority of the replicas became unavailable before a new leader was elected.
 pub fn leader_losses<'a>(history: &'a History, acks: &Acks) -> Vec<LeaderLoss<'a>> {
     let mut losses = Vec::new();
     for fault in &history.faults {

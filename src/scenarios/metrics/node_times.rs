@@ -161,8 +161,9 @@ fn exited_at(history: &History, node: NodeId, since: Micros) -> Option<Micros> {
     exits.map(|event| event.at).min()
 }
 
-/// The number of topics that the nodes list at the end, without internal ones such as `__consumer_offsets`. `None` if
-/// the numbers differ or a node's response is missing.
+/// Returns the number of topics in each node's last Metadata response, not counting internal topics such as
+/// `__consumer_offsets`. Returns `None` if the nodes disagree on that number, or a node has not responded since the
+/// scenario's faults were healed.
 pub fn topics(history: &History) -> Option<u64> {
     let since = history.healed.unwrap_or_default();
     let counts = history.header.nodes.iter().map(|node| {

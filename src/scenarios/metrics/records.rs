@@ -27,8 +27,8 @@ pub fn recovered(history: &History) -> Option<u64> {
     sum(counts)
 }
 
-/// Counts the acked records that were received by all consumer types that read their partition (plain, group,
-/// read-committed). Returns `None` if no consumer ran.
+/// Counts the acked records that were consumed. A record counts only if each type of consumer (standalone, group or
+/// read-committed) that read its partition received it. Returns `None` if no consumer ran.
 pub fn consumed(history: &History) -> Option<u64> {
     let counts = acked(history).filter_map(|(partition, acked)| {
         let mut kinds = BTreeMap::<_, Vec<&Records>>::new();

@@ -158,6 +158,8 @@ pub struct RemoteNodes {
 }
 
 impl RemoteNodes {
+    /// Creates a handle that injects faults into `brokers` by running the user's shell `commands`. `engine` determines
+    /// the timeout of requests to the brokers.
     pub fn new(commands: Arc<FaultCommands>, brokers: Brokers, engine: &Engine) -> Self {
         Self {
             commands,
@@ -179,8 +181,9 @@ impl RemoteNodes {
         Ok(connections)
     }
 
-    /// Injects the fault `kind` by running the user's command for all `nodes` concurrently. Returns a description of
-    /// the observed effects. Fails if a command fails or has no effect.
+    /// Injects the fault `kind` into all `nodes` concurrently, by running the command that the user configured for it.
+    /// Each node's `Admin` client is used to verify that the node stops responding. Returns that evidence as text.
+    /// Fails if a command fails or a node keeps responding.
     pub async fn inject(
         &self,
         kind: FaultKind,

@@ -119,9 +119,8 @@ impl Nemesis {
         Ok(number)
     }
 
-    /// Sends SIGKILL to `nodes` at the same moment, and returns the number that identifies this fault. If one is the
-    /// metadata leader, waits for a new one. Fails if the supervisor, or the user's fault command for a remote cluster,
-    /// does not kill them.
+    /// Sends SIGKILL to all `nodes` at once, and returns the number that identifies this fault. If a killed node was
+    /// the metadata leader, waits for a new leader. Fails if the nodes cannot be killed.
     pub async fn kill(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Kill, nodes).await
     }
@@ -210,11 +209,11 @@ impl Nemesis {
             .await
     }
 
-    /// Simulates a power loss on nodes that were already killed: they drop or damage unsynced writes when they restart.
-    /// `seed` determines which writes. Fails if the cluster has no supervisor, or the request to the supervisor fails.
+    /// Simulates a power loss on nodes that were already killed: at their next start, they drop or damage unsynced
+    /// writes, chosen randomly from `seed`. Fails if no supervisor is available to inject the fault, or the injection
+    /// fails.
     ///
-    /// Returns the number to pass to [`Self::end`]. Restart the nodes first, because ending the fault verifies that the
-    /// data was dropped.
+    /// Restart the nodes, then pass the returned number to [`Self::end`], which verifies that the fault took effect.
     pub async fn cut_power(
         &mut self,
         nodes: &[NodeId],

@@ -73,8 +73,8 @@ fn run_directory(dir: &Path, scenario: &str, number: usize) -> PathBuf {
     dir.join(scenario).join(format!("run-{number}"))
 }
 
-/// Creates the file for the history of a run. Call this before the run, so that the history can be read even
-/// if the scenario is killed. Fails if `dir` cannot be written.
+/// Creates the history file for one run of a scenario: `<dir>/<scenario>/run-<number>/history.jsonl`. Call this before
+/// the run, so that a killed run still leaves a history. Fails if `dir` cannot be written.
 pub fn create_history(dir: &Path, scenario: &str, number: usize) -> io::Result<File> {
     let directory = run_directory(dir, scenario, number);
     make(&directory)?;

@@ -28,6 +28,8 @@ pub struct RunReport {
 }
 
 impl RunReport {
+    /// Builds the report of one scenario run. `check` is the checker's result for `history`, and `took` is the duration
+    /// of the whole run.
     pub fn new(history: &History, check: CheckReport, metrics: Metrics, took: Duration) -> Self {
         Self {
             header: history.header.clone(),
@@ -123,8 +125,8 @@ impl ScenarioReport {
         self.runs.iter().flat_map(|run| run.check.violations())
     }
 
-    /// The directory with the saved files: the run's directory if there is only one run, or else the
-    /// scenario's directory. `None` if no files were saved.
+    /// The directory in which this scenario's files, such as its history, were saved. With several runs, this is the
+    /// parent of the runs' directories. `None` if no files were saved.
     pub fn kept(&self) -> Option<PathBuf> {
         match self.runs.as_slice() {
             [only] => only.kept.clone(),

@@ -76,11 +76,12 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Compares the broker addresses in each node's Metadata response (`views`) with the expected ones in `known`. Returns
-/// each address whose host differs, together with the node that reported it.
+/// Finds brokers that are advertised under another host than expected, so that the caller can test those addresses.
+/// `views` has each node's Metadata response, and `known` the expected addresses. Returns pairs of the responding node
+/// and the advertised address.
 ///
-/// Fails if a port differs or a host is unresolved. Also fails if the cluster ids differ, or a response names none of
-/// its brokers as the controller.
+/// Fails if an address has an unexpected port or an unresolved host, the responses have different cluster ids, or a
+/// response names none of its brokers as the controller.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,

@@ -51,8 +51,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until `node` has a non-empty file of every kind that a disk fault can damage. Some kinds stay empty until
-    /// a log segment rolls. Fails on a timeout, or if chronik-dev does not run the nodes.
+    /// Waits until `node` has a non-empty file of every kind that a disk fault can damage, which requires a log segment
+    /// to have rolled. Fails on a timeout, or for an external cluster, whose files are not accessible.
     pub async fn has_all_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
         let dir = self.nemesis()?.handle()?.dir().node_data(node);
@@ -99,10 +99,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Holds a transaction open on partition 0 of `output`, and waits until enough further records are acked there to
-    /// roll a segment. `input` is the topic that the transactional client consumes. Fails on a timeout.
-    ///
-    /// The transaction stays open until [`Self::end_transactions`].
+    /// Makes the test client that consumes `input` and produces to `output` keep a transaction open until
+    /// [`Self::end_transactions`]. Then waits until partition 0 of `output` has acked enough records to start a new
+    /// segment, so that the open transaction lies in a closed segment. Fails on a timeout.
     pub async fn keep_transaction_open(
         &mut self,
         input: &LoadTopic,
@@ -137,8 +136,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Lets the test clients abort any transactions that they keep open at the scenario's request. Returns without
-    /// waiting for the aborts.
+    /// Tells the test clients to abort the transactions that [`Self::keep_transaction_open`] made them keep open. Does
+    /// not wait for the aborts.
     pub fn end_transactions(&mut self) {
         self.workloads.iter().for_each(Workload::end_transaction);
         self.blocked = None;
@@ -182,11 +181,9 @@ impl ScenarioRun {
         .await
     }
 
-    /// Returns the log start offset of a partition's replica on `node`, read from the node's `/status` endpoint. Fails
-    /// if the node does not respond or has no such replica.
-    ///
-    /// If no records expire in this scenario, returns 0 without a request. Such scenarios therefore also work with
-    /// Apache Kafka, which has no `/status`.
+    /// Returns the log start offset of a partition's replica on `node`. If this scenario lets no records expire, that
+    /// is always 0. Otherwise queries the node's `/status` endpoint, and fails if the node does not respond or has no
+    /// such replica.
     pub async fn log_start(&self, node: NodeId, topic: &str, partition: u32) -> Result<i64, Unmet> {
         let recorder = &self.context.recorder;
         let keeps = recorder.with_history(|history| history.header.minimum.keeps);
@@ -293,11 +290,11 @@ fn is_complete(node: &NodeStatus, goal: &BTreeMap<PartitionKey, i64>) -> Result<
 }
 
 impl ScenarioRun {
-    /// Waits until a new cluster is usable. The nodes must list all brokers, agree on the metadata leader, and serve
-    /// metrics. They must also replicate a record in a temporary topic, which is left out of the run's history.
+    /// Waits until a new cluster is usable: its nodes list all brokers, agree on the metadata leader, serve metrics,
+    /// and replicate a record in a temporary topic.
     ///
-    /// If a step times out, records a failed check and continues. Fails on any other error, or if the temporary topic
-    /// cannot be created.
+    /// Fails if that topic cannot be created. In all other steps, a timeout is only recorded as a failed check in the
+    /// history, and any other error is returned.
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
         self.expect_in_time(self.all_listed().await)?;
@@ -347,8 +344,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until all nodes report the same leader and a complete ISR for each partition of `topic`. `partitions` is
-    /// the expected partition count. Returns the last node's metadata. Fails on a timeout.
+    /// Waits until all nodes report the same leader and a complete ISR for each partition of `topic`, and returns that
+    /// metadata. `partitions` is the expected partition count. Fails on a timeout.
     pub async fn in_sync(
         &self,
         topic: &str,

@@ -63,8 +63,8 @@ impl ScenarioRun {
         }
     }
 
-    /// Checks that the cluster stopped acking records at `since`, and records the result under the description `what`.
-    /// Records sent up to 100 ms later ([`IN_FLIGHT`]) may still be acked.
+    /// Checks that the cluster acked no record that was sent after `since` plus a grace period of 100 ms
+    /// ([`IN_FLIGHT`]). Adds the result to the history, with `what` as the name of the check.
     pub fn expect_no_acks(&self, what: &str, since: Micros) {
         let acked = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
@@ -86,8 +86,8 @@ impl ScenarioRun {
     /// Checks that a new producer and a new consumer group can start through each broker, and that running consumer
     /// groups finish rebalancing.
     ///
-    /// The checks run concurrently and must finish within the scenario's time limit for consumers. Always returns `Ok`:
-    /// a timeout is recorded in the run's history as a failed check.
+    /// If that takes longer than the scenario allows, records a failed check in the history instead of returning an
+    /// error.
     pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());

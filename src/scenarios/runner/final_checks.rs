@@ -33,10 +33,8 @@ impl ScenarioRun {
         self.read_committed().await
     }
 
-    /// Ends all injected faults and adds each node's metadata to the history, to help diagnose an aborted scenario.
-    /// Does not fail if a node is unreachable.
-    ///
-    /// Records no metadata if a fault cannot be ended. The scenario's cleanup retries that fault and reports the error.
+    /// Ends all injected faults, then adds each node's metadata to the history, to help diagnose an aborted scenario.
+    /// Errors are ignored: metadata may be missing if a fault cannot be ended or a node is unreachable.
     pub async fn heal_and_record_metadata(&mut self) {
         self.step("reading the metadata of all nodes");
         let failures = match &mut self.nemesis {
@@ -191,8 +189,9 @@ impl ScenarioRun {
         Ok(self.durable_end(partition).max(end.end))
     }
 
-    /// Returns the offset that the partition's log must reach at the end of the run: one past the last acked record. If
-    /// the run is allowed to lose acked records, only records sent in the scenario's latest phase count.
+    /// Returns the offset that the partition's log must reach when the scenario ends: one past the last acked record.
+    /// If the scenario allows data loss, ignores records sent before its current phase, because a fault may have
+    /// destroyed them.
     pub fn durable_end(&self, partition: TopicPartition) -> i64 {
         if self.plan.allowed_loss().is_none() {
             return self.acked_end(partition);
@@ -323,8 +322,9 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Searches every node for all records of a topic for up to `within`, and records the hits for the checker. Fails
-    /// if search is off, or a partition's end offset cannot be determined in time.
+    /// Searches every node for all records of `topic`, and adds the hits to the history for the checker. `within` is
+    /// the time limit for the searches. Fails if search is disabled, or if looking up a partition's end offset times
+    /// out.
     pub async fn search_all(
         &mut self,
         topic: &LoadTopic,

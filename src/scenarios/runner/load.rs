@@ -72,8 +72,8 @@ impl ScenarioRun {
     }
 
     /// Tests that the cluster accepts new clients: adds a member to each running consumer group, and starts new
-    /// consumer groups and producers. A timeout is recorded as a failed check of the scenario. Returns an error only if
-    /// the producers cannot start for another reason.
+    /// consumer groups and producers. A timeout is recorded as a failed check in the run's history. Any other failure
+    /// to start the producers is returned as an error.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         self.rebalance();
         self.new_clients_start().await?;
@@ -98,8 +98,8 @@ impl ScenarioRun {
         self.loaded.push(output.clone());
     }
 
-    /// Stops the test clients of `topic`, after its consumers have read the last acked record. Never returns an error:
-    /// a timeout is recorded as a failed check in the run's history.
+    /// Stops the test producers of `topic`, waits until its consumers have read the last acked record, and stops them,
+    /// too. A timeout is recorded as a failed check in the history, and the result is still `Ok`.
     pub async fn end_load(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.end_loads(|number| number == topic.number).await
     }
@@ -149,10 +149,11 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Waits until each consumer and consumer group has read a record that was acked at or after `since`. Call this
-    /// before ending a fault, to detect consumers that stall during the fault.
+    /// Waits until each consumer and consumer group has read a record that was acked at or after `since`, a time
+    /// measured from the start of the scenario. Call this before ending a fault, to detect consumers that stall during
+    /// the fault.
     ///
-    /// On a timeout, records a failed check and still returns `Ok`.
+    /// A timeout is recorded as a failed check instead of being returned, so that the scenario continues.
     pub async fn wait_for_consumers(&self, since: Micros) -> Result<(), ScenarioError> {
         let first = |acked: &[OffsetAtTime]| acked.iter().find(|ack| ack.at >= since).copied();
         let mut goals = self.consumer_goals(|_| true, first);

@@ -119,8 +119,8 @@ impl RunPlan {
         }
     }
 
-    /// The extra time that clients may go without progress because of network latency. After a fault, a consumer group
-    /// needs about twenty round trips to find its coordinator, to rebalance, to fetch and to commit.
+    /// The extra time that clients may go without progress because of network latency: twenty round trips. A consumer
+    /// group needs about that many after a fault, to find its coordinator, rebalance, fetch and commit.
     pub fn extra_gap(&self) -> Duration {
         20 * self.round_trip
     }
@@ -181,8 +181,9 @@ pub struct RunResult {
 /// Publishes the recorder of the running scenario, for progress displays.
 pub type CurrentRecorder = watch::Sender<Option<Recorder>>;
 
-/// Runs one scenario, and stops early if `interrupt` turns true. Publishes the run's recorder in `current_recorder`,
-/// for progress displays. Fails if the run cannot be set up or recorded; violations are part of the result.
+/// Runs one scenario, and stops early if `interrupt` becomes true. Sets `current_recorder` so that progress displays
+/// can follow the run's history. Fails if the run cannot be set up or recorded; a scenario that finds violations still
+/// returns `Ok`.
 pub async fn run(
     plan: &RunPlan,
     scenario: Scenario,

@@ -83,10 +83,10 @@ impl Mover {
             .await
     }
 
-    /// Waits for a partition's reassignment to finish by polling `broker`. Gives up if a request fails or `within` has
-    /// passed. Returns whether the broker ever listed the reassignment.
+    /// Polls `broker` until the reassignment of `partition` has finished, a request fails, or `within` has passed.
+    /// Returns whether any poll showed the reassignment in progress.
     ///
-    /// If the reassignment ran during an injected fault, notes that in the run's history.
+    /// If the reassignment overlapped an injected fault, records that in the scenario's history.
     pub async fn watch(&self, broker: NodeId, partition: &Placement, within: Duration) -> bool {
         let name = format!("{}/{}", partition.topic, partition.partition);
         let (began, mut was_listed) = (self.recorder.now(), false);

@@ -62,8 +62,8 @@ impl PartialEq for Scenario {
 impl Eq for Scenario {}
 
 impl Scenario {
-    /// Creates a scenario that runs `phases`. By default, it declares no faults, and expects a producer, a consumer and
-    /// a consumer group on its first topic. The `scenario all` command skips it unless `--extended` is given.
+    /// Creates a scenario whose body is the function `phases`. `summary` is its one-line description for users. By
+    /// default, the scenario declares no faults, and `scenario all` runs it only with `--extended`.
     pub const fn new(name: &'static str, summary: &'static str, phases: Phases) -> Self {
         Self {
             name,
@@ -127,8 +127,8 @@ impl Scenario {
         self.obstacle(plan).map(unsupported).map_or(Ok(()), Err)
     }
 
-    /// Returns the minimum that a run on `nodes` nodes must contain to pass: which clients, and how many faults and
-    /// checks. This keeps a run that tested nothing from passing.
+    /// Returns the evidence that a run on `nodes` nodes needs in order to pass, such as the kinds of clients and the
+    /// number of injected faults. This keeps a run that tested nothing from passing.
     pub fn minimum_evidence(&self, nodes: usize, plan: &RunPlan) -> MinimumEvidence {
         let own = (self.evidence)(plan, nodes);
         let producer = match plan.acks {
@@ -144,9 +144,8 @@ impl Scenario {
         }
     }
 
-    /// Returns how long producers and consumers may go without progress in this scenario. The limits depend on
-    /// `engine`, the broker implementation under test. `extra_gap` is added to both to allow for the latency of a
-    /// remote cluster.
+    /// Returns how long producers and consumers may go without progress when this scenario runs on `engine`.
+    /// `extra_gap` is added to both limits, to allow for the latency of a remote cluster.
     pub fn limits(&self, engine: &Engine, extra_gap: Duration) -> GapLimits {
         GapLimits {
             producers: Micros::of(engine.outage(self.producer_gap) + extra_gap),
@@ -154,7 +153,8 @@ impl Scenario {
         }
     }
 
-    /// The invariants that this scenario cannot check on this cluster, each with the reason.
+    /// Returns the invariants that this scenario cannot check on the cluster `target`, each with the reason. `nodes` is
+    /// the cluster's node count.
     pub fn not_applicable(&self, target: &Target, nodes: usize) -> Vec<InapplicableInvariant> {
         let reasons = Invariant::ALL.into_iter().filter_map(|invariant| {
             let why = self

@@ -55,7 +55,8 @@ pub struct ScenarioRun {
 }
 
 impl ScenarioRun {
-    /// Creates the run and starts its background observers. `prefix` begins the name of each topic it creates.
+    /// Creates the state for one run of a scenario, and starts background tasks that monitor the cluster and the test
+    /// machine. The names of the run's topics start with `prefix`.
     pub fn new(
         plan: &RunPlan,
         prefix: String,
@@ -137,8 +138,8 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Returns as many nodes as can fail while a majority remains. Prefers the nodes in `leaders`, and among those
-    /// picks `leaders[0]` last.
+    /// Picks the largest possible minority of the cluster's nodes, such as 2 of 5. The order of preference is: the
+    /// nodes in `leaders` other than `leaders[0]`, then `leaders[0]`, then all other nodes.
     pub fn minority_of(&self, leaders: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|node| (!leaders.contains(node), leaders.first() == Some(node)));
@@ -180,7 +181,8 @@ impl ScenarioRun {
         self.views_of(None).await
     }
 
-    /// Asks every node for the metadata of these topics, or of all. Fails if a node does not respond.
+    /// Asks every node for the metadata of `topics`, or of all topics if it is `None`. Fails if a node does not
+    /// respond.
     pub async fn views_of(
         &self,
         topics: Option<&[&str]>,
@@ -208,9 +210,8 @@ impl ScenarioRun {
         self.record(Event::Phase(PhaseMark { at, phase, quorum }));
     }
 
-    /// Begins the scenario's initial, fault-free phase, and waits until records are acked and consumed. A timeout is
-    /// recorded as a failed check and returns `Ok`, so that the scenario continues. Any other error of the wait is
-    /// returned.
+    /// Begins the scenario's initial, fault-free phase, and waits until records are acked and consumed. If the wait
+    /// times out, records a scenario failure but returns `Ok`, so that the later phases still run.
     pub async fn before(&self) -> Result<(), ScenarioError> {
         self.phase(Phase::Before, true);
         self.expect_in_time(self.acks("load before the fault").await)
@@ -235,8 +236,8 @@ impl ScenarioRun {
         self.record(Event::Healed(Healed { at }));
     }
 
-    /// Lets the test load run until at least [`RunPlan::messages`] more records are acked, and then waits for the
-    /// consumers. With N partitions under load, each must get at least 1/(2N) of that number.
+    /// Waits until at least [`RunPlan::messages`] more records are acked, with each partition under load getting at
+    /// least half of an even share. Then waits until the consumers have begun to read these records.
     ///
     /// `step` is the progress text for the user. Fails if the acks time out.
     pub async fn acks(&self, step: &str) -> Result<(), ScenarioError> {
@@ -310,11 +311,11 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until every partition of `topic` has a leader that is not in `old`. Fails after the scenario's progress
-    /// timeout, [`Self::limit`].
+    /// Waits until every partition of `topic` has a leader that is not in `old`. Fails after the timeout
+    /// [`Self::limit`].
     ///
-    /// An external cluster may quickly move leadership back to an old leader. On such a cluster, any new leader since
-    /// the last fault counts.
+    /// A cluster that chronik-dev does not supervise may quickly move leadership back to a node in `old`. There it is
+    /// enough that the partition had a new leader at some time since the last fault.
     pub async fn replaced(&self, topic: &LoadTopic, old: &[NodeId]) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
         until_now("new leaders are elected", self.limit(), || {

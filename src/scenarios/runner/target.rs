@@ -72,8 +72,8 @@ pub struct TargetCluster {
     events: JoinSet<()>,
 }
 
-/// Returns the node ids of the cluster that `plan` targets, without starting it. They are needed early, for the header
-/// of the history file. Fails if a named cluster does not exist, or no bootstrap broker responds.
+/// Returns the node ids of the cluster that `plan` targets, without starting that cluster. Fails if the plan names a
+/// cluster that does not exist, or lists bootstrap brokers of which none responds.
 pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
     match &plan.target {
         Target::Fresh(nodes) => Ok((1..=u64::from(*nodes)).map(NodeId).collect()),
@@ -86,8 +86,9 @@ pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
 }
 
 impl RunPlan {
-    /// Stores the node count and round trip time of the cluster under test in this plan. Does nothing if the run starts
-    /// its own cluster. Fails if the cluster is unreachable, a node is not running, or a link is cut.
+    /// Measures the existing cluster that the scenario will run on, and updates this plan with its node count and the
+    /// round trip time to its brokers. Does nothing if the scenario starts its own cluster. Fails if the cluster is
+    /// unreachable, a node is not running, or a network link is cut.
     pub async fn measure_target(&mut self) -> Result<(), ScenarioError> {
         let brokers: Vec<SocketAddr> = match &self.target {
             Target::Fresh(_) => return Ok(()),

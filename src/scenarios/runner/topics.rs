@@ -74,11 +74,9 @@ impl ScenarioRun {
         Ok(topic)
     }
 
-    /// Creates a topic whose name ends in `suffix`, and returns the full name. The topic is not added to the event
-    /// history that is checked after the run.
-    ///
-    /// Every node gets a replica, so each partition survives the loss of any minority of the nodes. Fails if the
-    /// controller is unreachable or rejects the topic.
+    /// Creates a topic whose name ends in `suffix`, and returns the full name. Every node gets a replica, so each
+    /// partition survives the loss of any minority of the nodes. Fails if the controller is unreachable or rejects the
+    /// topic.
     pub async fn create(
         &self,
         suffix: &str,
@@ -124,11 +122,11 @@ impl ScenarioRun {
         self.record(Event::TopicDeleted(TopicDeleted { at, topic }));
     }
 
-    /// Deletes and recreates `topic` so that `node` misses the deletion. Returns the new topic, which has the same name
-    /// and partition count. Fails if a step is rejected or times out.
+    /// Deletes `topic` while `node` is down, and creates it again with the same name and partition count. Returns the
+    /// new topic. Fails if a step is rejected or times out.
     ///
-    /// First stops the topic's load and records its contents for the checker. Then kills `node`, deletes the topic,
-    /// restarts `node`, and creates the topic again.
+    /// First stops the topic's test clients and saves its records in the history. Kills `node` before the deletion, and
+    /// restarts it before the creation.
     pub async fn create_again(
         &mut self,
         topic: &LoadTopic,

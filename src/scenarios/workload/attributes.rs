@@ -10,8 +10,8 @@ use crate::scenarios::history::{ValueHeader, ValueId, encode_value};
 /// Name of the header that contains the record's timestamp in ms.
 const SENT_MS: &[u8] = b"sent-ms";
 
-/// Builds a batch of `records` test records whose value ids count up from the id in `first`. Each value has `size`
-/// bytes.
+/// Builds a batch of `records` test records, each with a value of `size` bytes. Every value starts with a header that
+/// identifies the record. `first` is the first record's header; the id in it increases by one for each further record.
 pub fn batch(first: ValueHeader, records: u32, size: usize) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
     for number in 0..u64::from(records) {
@@ -26,8 +26,8 @@ pub fn batch(first: ValueHeader, records: u32, size: usize) -> BatchBuilder {
     builder
 }
 
-/// Returns the key for the test record with this value id, such as `v3.17`. The key repeats the id because search hits
-/// contain only the key, not the value.
+/// Returns the key of a test record: its unique id `value` as text, such as `v3.17`. This identifies the record in
+/// search hits, which contain its key but not its payload.
 pub fn key(value: ValueId) -> String {
     value.to_string()
 }
@@ -38,10 +38,10 @@ pub fn header(timestamp: i64) -> Header {
     (Bytes::from_static(SENT_MS), Some(text))
 }
 
-/// Whether the test record `record` still has the key and the header that it was produced with.
+/// Whether a test record still has the key and the header that it was produced with. The producer derives the key from
+/// the record's id, passed as `value`, and copies the record's timestamp into the header.
 ///
-/// The key must match the record's id, `value`. The header must hold a copy of the record's timestamp. If `stamped` is
-/// `LogAppendTime`, the broker has replaced the timestamp, so only the header's name is checked.
+/// If `stamped` is `LogAppendTime`, the broker has replaced the timestamp, so the header's content is not compared.
 pub fn are_intact(record: &Record, value: ValueId, stamped: TimestampType) -> bool {
     let headers_fit = match (&record.headers[..], stamped) {
         ([only], TimestampType::CreateTime) => *only == header(record.timestamp),

@@ -83,11 +83,11 @@ impl Cursor {
         }
     }
 
-    /// Polls the partition's high watermark, and records each response in the run's history as a read by `client`.
-    /// Continues after a failed poll. Once `stop` is set, polls one last time to cover the last acked record.
+    /// Polls the partition's high watermark with Fetch requests, and records each response in the history as a read by
+    /// `client`. Continues after a failed poll. Once `stop` is true, polls one last time and returns.
     ///
-    /// Each poll fetches from offset 0, so that it also sees a high watermark that has decreased. A fetch at the log
-    /// end would then only get `OFFSET_NOT_AVAILABLE` (KIP-392).
+    /// Always fetches from offset 0, because a fetch at the previous high watermark would fail if the high watermark
+    /// had decreased (KIP-392).
     pub async fn poll_high_watermark(mut self, client: ClientId, mut stop: watch::Receiver<bool>) {
         let mut ticks = tokio::time::interval(POLL_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -107,9 +107,9 @@ impl Cursor {
         }
     }
 
-    /// Fetches once from the partition's leader, and moves the cursor past the returned records. Records the fetch in
-    /// the run's history as a read by `reader`. Pauses if no leader is known, the fetch fails, or the broker throttles
-    /// the client.
+    /// Fetches once from the partition's leader, and moves the cursor past the returned records. Adds the fetch to the
+    /// scenario's history as a read by `reader`. Backs off before returning if no leader is known, the fetch fails, or
+    /// the broker throttles the client.
     pub async fn step(&mut self, reader: &ReaderIdentity, options: FetchOptions) {
         match self.context.leaders.of(self.partition) {
             Some(leader) => self.route.go_to(leader),

@@ -55,12 +55,13 @@ pub fn last_stable_lag(data: &PartitionData) -> i64 {
     data.high_watermark.saturating_sub(data.last_stable_offset)
 }
 
-/// Decodes one partition's records from a Fetch response. Skips aborted transactions and offsets outside `bounds`.
-/// `run` is the id that marks this test run's records. `hash` is a running hash of the records read so far, and the
-/// result holds its new value.
+/// Decodes one partition's records from a Fetch response. `run` is the id that marks this test run's records. `hash` is
+/// a running hash of the records read so far, and the result holds its new value.
 ///
-/// A corrupt batch is reported as one corrupt record. Decoding stops at an unreadable batch header. The lower bound
-/// applies only to the first batch, so that the checker can detect offsets that go backward.
+/// Skips aborted transactions and offsets outside `bounds`. The lower bound applies only to the first batch, so that
+/// the checker can detect offsets that go backward in later ones.
+///
+/// A corrupt batch appears in the result as one corrupt record. If its header is unreadable, decoding stops there.
 pub fn read(data: PartitionData, mut bounds: Bounds, run: u64, hash: u64) -> FetchedRecords {
     let mut fetched = FetchedRecords {
         records: Records::default(),
@@ -88,6 +89,8 @@ pub struct AbortedBatches {
 }
 
 impl AbortedBatches {
+    /// Creates a filter that recognizes the aborted batches in a Fetch response. `transactions` is the response's list
+    /// of aborted transactions for one partition; `None` counts as an empty list.
     pub fn new(transactions: Option<Vec<AbortedTransaction>>) -> Self {
         Self {
             transactions: transactions.unwrap_or_default(),

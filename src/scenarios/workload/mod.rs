@@ -404,8 +404,8 @@ impl Workload {
         self.load.send_replace(LoadState::On(Instant::now()));
     }
 
-    /// Makes the workload's transactional client postpone its next planned abort. That transaction stays open until
-    /// [`Self::end_transaction`] is called.
+    /// Asks the workload's transactional client to keep a transaction open until [`Self::end_transaction`] is called.
+    /// The client aborts some of its transactions on purpose, and keeps the next of those open.
     pub fn keep_transaction_open(&self) {
         self.keep_open.send_replace(KeepOpen::Requested);
     }
@@ -430,8 +430,8 @@ impl Workload {
         *self.keep_open.borrow() == KeepOpen::Open
     }
 
-    /// Lets the workload's transactional client abort the transaction that it holds open after
-    /// [`Self::keep_transaction_open`]. Does not wait for the abort.
+    /// Undoes [`Self::keep_transaction_open`]: signals the workload's transactional client to abort its open
+    /// transaction. Does not wait for the abort.
     pub fn end_transaction(&self) {
         self.keep_open.send_replace(KeepOpen::No);
     }

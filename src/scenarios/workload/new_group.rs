@@ -25,6 +25,8 @@ pub struct NewGroup {
 }
 
 impl NewGroup {
+    /// Prepares a test of a new, uniquely named consumer group on `topic`. Sends no request until [`Self::run_once`] is
+    /// called.
     pub fn new(recorder: &Recorder, topic: &LoadTopic) -> Self {
         Self {
             recorder: recorder.clone(),
@@ -35,11 +37,11 @@ impl NewGroup {
         }
     }
 
-    /// Tests the consumer group: finds its coordinator through `broker`, joins, commits and leaves. Returns the time at
-    /// which the member was ready to consume.
+    /// Tests that this consumer group works: a member finds the coordinator through `broker`, joins, commits offsets
+    /// and leaves. Returns when the member was ready to consume, as time since the scenario's start.
     ///
-    /// Fails if a request other than LeaveGroup fails; the caller may then retry. A response with wrong content is
-    /// recorded as a failed check of the scenario.
+    /// Fails if the member cannot complete the steps through the commit; the caller may then retry. A response with
+    /// wrong content is recorded as a scenario failure.
     pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.

@@ -52,8 +52,8 @@ impl Output {
         }
     }
 
-    /// Allocates ids for the records that a transaction writes to this partition. The transaction spreads `all` records
-    /// evenly over the partitions. Returns `None` if this partition gets no record.
+    /// Allocates record ids for this partition's share of a transaction. `all` is the transaction's total number of
+    /// records, which are spread evenly over the topic's partitions. Returns `None` if the share is empty.
     pub fn take_share(&mut self, all: u32) -> Option<ValueRange> {
         let records = (all + self.partition.1) / self.config.output.partitions;
         let first = ValueId::of(self.lane, self.sent);

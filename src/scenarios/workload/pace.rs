@@ -40,8 +40,8 @@ pub struct LoadRate {
 }
 
 impl LoadRate {
-    /// Returns how many records a producer should have sent by `now` at this rate. Returns 0 if the workload is not
-    /// running.
+    /// Returns how many records a producer at this rate should have sent between the start of `load` and `now`. Returns
+    /// 0 if `load` is not running.
     pub fn due(self, load: LoadState, now: Instant) -> u64 {
         let LoadState::On(since) = load else {
             return 0;
@@ -51,8 +51,8 @@ impl LoadRate {
         ((elapsed * self.per_second) as u64 + 1).min(self.most)
     }
 
-    /// Returns the time at which record `number`, counted from 0, should be sent. `None` if the workload has not
-    /// started.
+    /// Returns when record `number`, counted from 0, must be sent to keep this rate. `load` supplies the workload's
+    /// start time. `None` if the workload has not started.
     pub fn moment(self, load: LoadState, number: u64) -> Option<Instant> {
         let (LoadState::On(since) | LoadState::Stopped(since)) = load else {
             return None;

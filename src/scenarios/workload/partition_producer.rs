@@ -117,6 +117,7 @@ pub struct PartitionProducer {
 }
 
 impl PartitionProducer {
+    /// Creates a test producer for one partition. `route` tracks which broker it sends to.
     pub fn new(config: LoadConfig, route: BrokerRotation) -> Self {
         let identity = config.options.identity;
         let in_flight = identity.map_or(PLAIN_IN_FLIGHT, |_id| IDEMPOTENT_IN_FLIGHT);

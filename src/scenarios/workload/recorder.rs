@@ -95,8 +95,8 @@ impl Recorder {
         self.record(Expectation::broken(self.now(), what, why).into());
     }
 
-    /// Records in the run's history that an admin operation ran during an injected fault. Does nothing if no fault was
-    /// active between `began` and now.
+    /// Call this when an admin operation that started at `began` has finished. If an injected fault was active during
+    /// the operation, records that overlap in the history.
     pub fn record_operation(&self, began: Micros) {
         let at = self.now();
         if self.with_history(|history| history.faults.iter().any(|fault| fault.overlaps(began, at)))
@@ -118,7 +118,7 @@ impl Recorder {
     /// Converts a response's `throttle_time_ms` into the time that the client must pause (KIP-219). Returns `None` if
     /// the client is not throttled.
     ///
-    /// A scenario limits how long its consumers may stall. A pause above that limit is recorded as a failed check.
+    /// Also records a scenario failure if the pause is longer than the scenario allows a consumer to stall.
     pub fn throttle(&self, throttle_time_ms: i32) -> Option<Duration> {
         let millis = u64::try_from(throttle_time_ms)
             .ok()
@@ -135,14 +135,13 @@ impl Recorder {
         Some(pause)
     }
 
-    /// Sets the extra time that [`Self::timeout`] adds to each client timeout when the cluster is slow or has high
-    /// network latency.
+    /// Sets the extra time that [`Self::timeout`] adds to each client timeout. Use it to allow for a slow cluster or
+    /// high network latency.
     pub fn set_extra_timeout(&self, extra_timeout: Duration) {
         self.state().extra_timeout = extra_timeout;
     }
 
-    /// Sets the extra time that [`Self::timeout`] adds to each client timeout while the test machine itself is running
-    /// slowly.
+    /// Sets the extra time that [`Self::timeout`] adds to each client timeout, to compensate for a slow test machine.
     pub fn set_slowdown(&self, slowdown: Duration) {
         self.state().slowdown = slowdown;
     }

@@ -61,9 +61,9 @@ impl Replica<'_> {
         reading.run(self, patience).await
     }
 
-    /// Reads this replica's records at the offsets `0..goal`, with `read_committed`. Retries failed fetches. Stops
-    /// early if no records arrive within `patience`, or if retention has deleted the next ones. The result's `unread`
-    /// field then gives the reason.
+    /// Reads this replica's records at the offsets `0..goal` with `read_committed`, retrying failed fetches. Stops
+    /// early if no records arrive within the timeout `patience`, or if retention has deleted records that are still to
+    /// be read. The result's `unread` field then gives the reason.
     pub async fn read_stable(self, goal: i64, patience: Duration) -> StableRead {
         let reading = ReplicaReadState::new(self, 0..goal, READ_COMMITTED);
         let read = reading.run(self, patience).await;
@@ -102,8 +102,8 @@ impl Replica<'_> {
         }
     }
 
-    /// The replica's high watermark, from a single fetch at `start`. Fails if the fetch gets an error or no
-    /// response.
+    /// Returns the replica's high watermark, which it reads with a single Fetch request at offset `start`. Fails if the
+    /// request gets an error or no response.
     pub async fn log_end(self, start: i64) -> Result<LogEnd, Unmet> {
         let connection = dial(self.context, self.node).await?;
         let sent = self.context.recorder.now();

@@ -72,10 +72,10 @@ pub struct BrokerRotation {
 }
 
 impl BrokerRotation {
-    /// Creates the state with which a client tries the brokers in turn. It starts at `first`, or at any broker if
-    /// `first` is `None` or unknown.
+    /// Creates the state with which a client tries `brokers` in turn. It starts at `first` if that is one of them, and
+    /// otherwise at any broker. `silent` tracks the brokers that recently timed out.
     ///
-    /// `silent` tracks the brokers that recently timed out. Connections are numbered from `base + 1`.
+    /// Connections are numbered from `base + 1`, so that a client with several rotations can keep the numbers distinct.
     pub fn new(brokers: Brokers, silent: SilentBrokers, first: Option<NodeId>, base: u32) -> Self {
         let known = first.filter(|node| brokers.contains_key(node));
         let any = brokers.keys().next().copied().unwrap_or_default();
@@ -118,8 +118,8 @@ impl BrokerRotation {
         Ok(&self.lines[&at])
     }
 
-    /// Drops the connection to the current broker after a request got no response. If `error` is a timeout, that broker
-    /// is skipped for a while.
+    /// Drops the connection to the current broker after a request got no response. If `error` is a timeout, the
+    /// rotation skips that broker for up to one second.
     pub fn note_failure(&mut self, error: &ClientError) {
         self.lines.remove(&self.at);
         self.silent.note_failure(self.at, error);
@@ -140,9 +140,9 @@ impl BrokerRotation {
         self.last_leader = Some(self.at);
     }
 
-    /// Chooses the broker for the client's next request. Picks `leader` if it is a newly reported leader that has not
-    /// timed out recently. Otherwise picks the next broker in turn, so that stale metadata cannot keep the client on
-    /// the wrong one.
+    /// Chooses the broker for the client's next request. `leader` is the leader according to the metadata, if known. It
+    /// is chosen unless it is the leader that was last tried, or has recently timed out. Otherwise the next broker in
+    /// turn is chosen, so that stale metadata cannot keep the client on the wrong one.
     pub fn follow(&mut self, leader: Option<NodeId>) {
         match leader.filter(|node| leader != self.last_leader && !self.silent.contains(*node)) {
             Some(node) => {

@@ -112,11 +112,11 @@ impl Searcher {
         }
     }
 
-    /// Searches one node for the newest records of each partition of this searcher's topic, and records the hits for
-    /// the checker.
+    /// Queries this searcher's node for the newest records of each partition of its topic, and adds the hits to the
+    /// history.
     ///
-    /// Repeats each search until the node has indexed all records. Gives up silently on a timeout, or if the node
-    /// responds with HTTP 503.
+    /// Repeats each search until the node has indexed all records. Gives up silently after [`INDEXING_TIMEOUT`], or if
+    /// the node reports that search is unavailable (HTTP 503).
     pub async fn read_newest(&self) {
         let deadline = Instant::now() + INDEXING_TIMEOUT;
         let read = async |partition| {

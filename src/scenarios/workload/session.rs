@@ -97,8 +97,7 @@ pub struct OpenTransaction {
 }
 
 impl OpenTransaction {
-    /// Whether the transaction has written any records so far. This can be false after it has begun, because its first
-    /// write covers only one output partition and may be empty.
+    /// Whether the transaction has written any records so far.
     pub fn has_written(&self) -> bool {
         !self.pending.entry.values.is_empty()
     }
@@ -174,10 +173,9 @@ impl Session {
         self.position >= recorder.acked_end(self.config.input)
     }
 
-    /// Begins a transaction that processes the input records read so far. Writes only the records for the first output
-    /// partition.
-    ///
-    /// Pass the result to [`Self::end_transaction`]. Any broker error is stored in that result.
+    /// Begins a consume-transform-produce transaction for the input records read so far, and writes to the first output
+    /// partition. Pass the result to [`Self::end_transaction`], which writes to the other output partitions and reports
+    /// broker errors from both calls.
     pub async fn begin_transaction(&mut self) -> OpenTransaction {
         let recorder = &self.config.context.recorder;
         let now = recorder.now();
@@ -221,8 +219,9 @@ impl Session {
         open.note("AddOffsetsToTxn", added.await.code);
     }
 
-    /// Finishes a consume-transform-produce transaction: writes the remaining output records, adds the consumed offset,
-    /// and commits or aborts. Fails if a broker rejected any request of the transaction. The session is then unusable.
+    /// Finishes the consume-transform-produce transaction `open`: writes its remaining output records, adds the
+    /// consumed offset to it, and commits or aborts as `ending` specifies. Fails if a broker rejected any request of
+    /// the transaction. Do not use this session again after a failure.
     pub async fn end_transaction(
         &mut self,
         mut open: OpenTransaction,

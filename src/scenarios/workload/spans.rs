@@ -30,9 +30,10 @@ impl ClientSpans {
         }
     }
 
-    /// Registers a producer, so that the run's history records when it was active. Ignores a producer that sends
-    /// nothing. Also ignores one that may not find a new leader in the usual time, because it never switches brokers or
-    /// has a non-default timeout.
+    /// Registers a producer, so that the history records the period in which it must make progress.
+    ///
+    /// Ignores a producer that could stall through no fault of the cluster: one that sends nothing, never switches
+    /// brokers, or has a non-default timeout.
     pub fn add_producer(&mut self, config: &LoadConfig) {
         let (options, pace) = (config.options, config.pace);
         let finds_leader =
@@ -55,8 +56,8 @@ impl ClientSpans {
         self.consumers.push((client, partition));
     }
 
-    /// Notes that the consumer group of `topic` is expected to read and commit on every partition. The run's history
-    /// records the period in which this expectation held.
+    /// Registers the consumer group of `topic` as a client that is expected to read and commit on every partition while
+    /// the workload runs.
     pub fn add_group(&mut self, topic: &LoadTopic) {
         for partition in topic.all() {
             self.add_consumer(LoadClient::GroupReads, partition);
@@ -79,8 +80,10 @@ impl ClientSpans {
         self.load_stopped.get_or_insert(self.recorder.now());
     }
 
-    /// Adds each client's start and end time to the test history. A producer ends no later than when the load stopped,
-    /// and a consumer ends now. Does nothing if [`Self::begin`] was not called.
+    /// Adds to the history the time span in which each test client was active. Does nothing unless [`Self::begin`] has
+    /// set the start of the spans.
+    ///
+    /// A consumer's span ends now. A producer's span ends no later than the call of [`Self::stop_load`].
     pub fn record(&self) {
         let Some(began) = self.began else { return };
         let now = self.recorder.now();

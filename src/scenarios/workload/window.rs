@@ -66,7 +66,7 @@ pub struct Window {
 const MAX_SEQUENCE_ERRORS: u32 = 40;
 
 impl Window {
-    /// An empty window that allows at most `most` batches in flight.
+    /// Creates an empty queue for a producer's unacked batches. Up to `most` of them may be in flight at once.
     pub fn new(most: usize) -> Self {
         Self {
             batches: VecDeque::new(),
@@ -117,8 +117,8 @@ impl Window {
         Some(next.clone())
     }
 
-    /// Queues a batch for a retry after it could not be sent. `first` identifies the batch by its first record. Returns
-    /// what the producer should do next.
+    /// Queues a batch for a retry after it could not be sent. `first` is the number of the batch's first record.
+    /// Returns what the producer should do next.
     pub fn withdraw(&mut self, first: u64) -> NextStep {
         self.settle(first, AttemptDecision::Retry)
     }

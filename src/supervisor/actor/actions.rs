@@ -13,8 +13,8 @@ use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
     /// Carries out a control command: acts on nodes (such as kill or start), ends a fault, or stops the cluster. Does
-    /// not wait for the nodes. Fails if the cluster is stopping (except for `Down`), a node cannot be started, or a
-    /// disk quota cannot be removed.
+    /// not wait for the nodes. Fails if a node cannot be started or a fault cannot be ended. A stopping cluster accepts
+    /// only `Command::Down`.
     pub fn execute(&mut self, command: Command) -> Result<(), ControlError> {
         if command != Command::Down {
             self.require_running()?;

@@ -166,8 +166,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Briefly delays the automatic resume of the paused `node`, if the resume is about to happen. This gives the
-    /// client that requested the pause time to see the node as paused.
+    /// Makes a timed pause of `node` last at least another 50 ms. This lets the caller that requested a very short
+    /// pause verify it before the node resumes.
     pub fn keep_pause_visible(&mut self, node: NodeId) {
         let pause = Fault::Process(node, ProcessFault::Pause);
         if let Some(active) = self.faults.iter_mut().find(|active| active.fault == pause) {

@@ -112,9 +112,10 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Creates a supervisor whose nodes are not started yet. The timeout for the cluster's start counts from `began`.
+    /// Creates a supervisor whose nodes are not started yet. The startup timeout counts from `began`.
     ///
-    /// `relays` are the proxies that inject faults between nodes. `clients` are those between Kafka clients and nodes.
+    /// `relays` carry the traffic between nodes, and `clients` the traffic between Kafka clients and nodes. Each is
+    /// `None` if those connections are direct.
     pub fn new(
         prepared: PreparedCluster,
         (relays, clients): (Option<Relays>, Option<ClientRelays>),

@@ -49,6 +49,8 @@ struct RunningProcess {
 }
 
 impl NodeEntry {
+    /// Creates the supervisor's state for a node that has not been started yet. `log` is the file for the node's log
+    /// messages.
     pub fn new(id: NodeId, ports: NodePorts, data_dir: PathBuf, log: PathBuf) -> Self {
         Self {
             id,
@@ -146,8 +148,8 @@ impl NodeEntry {
         self.send(ProcessCommand::Signal(signal));
     }
 
-    /// Asks the node's process to stop, and resumes it first if it is paused. `how` selects a signal or closing its
-    /// stdin. If the process is still running at `kill_at`, it is killed.
+    /// Asks the node's process to stop, and resumes it first if it is paused. `how` says whether to send a signal or to
+    /// close the process's stdin. If the process is still running at `kill_at`, it is killed.
     pub fn stop(&mut self, how: ProcessCommand, kill_at: Instant) {
         if self.state() == NodeState::Paused {
             self.signal(Signal::SIGCONT);

@@ -33,6 +33,8 @@ pub struct ClusterStart {
 const STUCK_FOR: Duration = Duration::from_secs(5);
 
 impl ClusterStart {
+    /// Begins to track the startup of a cluster with `nodes` nodes. The timeout in `request` counts from `began`. `dir`
+    /// shows whether this is the cluster's first start.
     pub fn new(request: &LaunchRequest, nodes: usize, dir: &ClusterDir, began: Instant) -> Self {
         let start_kind = if dir.formed() {
             StartKind::Again
@@ -47,8 +49,9 @@ impl ClusterStart {
         }
     }
 
-    /// Returns the time at which cluster startup is declared failed. That is the end of the startup timeout, or earlier
-    /// if a node stays blocked because it has lost log entries.
+    /// Returns the time at which cluster startup is declared failed. Normally that is the end of the startup timeout.
+    /// If a node reports lost log entries that no other node can supply, it is at most [`STUCK_FOR`] after the first
+    /// such report.
     pub fn deadline(&self) -> Instant {
         let stuck = self.stuck_since.map(|since| since + STUCK_FOR);
         stuck.map_or(self.deadline, |stuck| stuck.min(self.deadline))
@@ -68,8 +71,8 @@ impl Supervisor {
         self.emit(ClusterEvent::PhasePassed { phase });
     }
 
-    /// Returns how many brokers a node must list in its Metadata response to count as ready. The number is 1 unless the
-    /// cluster is starting.
+    /// Returns how many brokers a node must list in its Metadata response to count as ready. While the cluster starts,
+    /// this is the number of nodes that startup requires. Afterward it is 1, because other nodes may be down.
     pub fn required_brokers(&self) -> usize {
         let start = self.start.as_ref();
         start.map_or(1, |start| start.conditions.required_brokers())

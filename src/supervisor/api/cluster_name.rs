@@ -28,7 +28,8 @@ impl ClusterName {
         Self(format!("{command}-{pid}-{random:04x}"))
     }
 
-    /// Derives a name such as `shop-1f3a9c02` from the directory of a project file and a hash of its absolute path.
+    /// Derives a cluster name such as `shop-1f3a9c02` from `file`, the absolute path of a `chronik.toml`. The name
+    /// consists of the parent directory's name and a hash of `file`.
     pub fn of_project(file: &Path) -> Self {
         let directory = file
             .parent()

@@ -80,8 +80,8 @@ impl LaunchRequest {
         }
     }
 
-    /// Returns the port layout for the requested broker implementation and search setting. Does not check whether other
-    /// clusters use those ports.
+    /// Returns the options that determine which ports the cluster needs: its engine, any explicitly requested Kafka
+    /// ports, and its search setting.
     pub fn layout(&self) -> PortLayout {
         PortLayout {
             engine: self.engine.clone().unwrap_or_default(),

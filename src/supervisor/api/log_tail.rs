@@ -36,7 +36,8 @@ pub fn is_error(line: &str) -> bool {
     ERRORS.iter().any(|mark| line.contains(mark))
 }
 
-/// The last line of a log, safe to print. `None` if the log is empty or unreadable.
+/// Returns the last non-blank line of a log file, with control characters escaped. `None` if there is no such line or
+/// the file is unreadable.
 pub fn last_line(path: &Path) -> Option<String> {
     let text = tail(path, 0).ok()?;
     text.lines()

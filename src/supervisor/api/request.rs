@@ -31,8 +31,8 @@ pub enum NodeAction {
 }
 
 impl NodeAction {
-    /// The process fault that this action injects. `None` for a start, restart or resume, and for a signal
-    /// that does not end the process.
+    /// The fault that this action injects by leaving a node down or paused. `None` for a start, restart or resume,
+    /// which leave the node running. A [`Self::Signal`] counts as a fault only if it ends the process.
     pub fn fault(self) -> Option<ProcessFault> {
         match self {
             Self::Kill => Some(ProcessFault::Kill),

@@ -180,8 +180,7 @@ pub struct ActiveFault {
 }
 
 impl ActiveFault {
-    /// A fault that lasts until `ends_at`, or until it is healed if that is `None`.
-    /// [`ClusterStatus::count_down`] computes the time that is left.
+    /// Creates the status entry of a fault that lasts until `ends_at`. With `None`, the fault lasts until it is healed.
     pub fn new(id: FaultId, fault: Fault, ends_at: Option<Instant>) -> Self {
         Self {
             id,
@@ -194,7 +193,8 @@ impl ActiveFault {
 }
 
 impl ClusterStatus {
-    /// The address of the browser page on the first ready node. `None` without one, without search, or with another engine.
+    /// The URL of the web UI, which the first ready node serves on its search port. Returns `None` if no node is ready,
+    /// search is disabled, or the cluster runs an external engine such as Apache Kafka.
     pub fn page_url(&self) -> Option<String> {
         let port = self
             .nodes

@@ -133,11 +133,10 @@ impl ElectionMeasurement {
         }
     }
 
-    /// Waits for a new leader after a fault such as a kill, and returns it with the time since `began`. If none is
-    /// elected by `began + limit`, the result has a warning and no leader.
+    /// Waits until `status` shows a new leader after a fault that started at `began`. Returns that leader and the time
+    /// since `began`. If the election is not complete by `began + limit`, the result has a warning and no leader.
     ///
-    /// Returns at once if the fault needs no election. The result then names the old leader, unless the fault affected
-    /// that node.
+    /// If the fault causes no election, such as the kill of a follower, the result has no election time.
     pub async fn watch(
         self,
         mut status: watch::Receiver<Arc<ClusterStatus>>,

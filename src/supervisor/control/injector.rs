@@ -62,10 +62,10 @@ pub async fn inject(
     join_all(proofs).await.into_iter().collect()
 }
 
-/// Ends the faults that `scope` selects, and returns them. Waits until the affected nodes are ready. If a network fault
-/// remains active, waits only until their processes run.
+/// Ends the faults that `scope` selects, and returns them. Waits until restarted or resumed nodes are ready, unless a
+/// network fault remains active, which could keep them from becoming ready.
 ///
-/// Fails if `scope` names an unknown fault, a disk quota cannot be removed, or a node does not start.
+/// Fails if `scope` names an unknown fault, a full-disk fault cannot be undone, or a node does not start.
 pub async fn heal(
     context: &mut ControlContext,
     scope: HealScope,

@@ -99,8 +99,8 @@ impl ControlSocket {
         }
     }
 
-    /// Serves requests on the supervisor's control socket until this future is dropped. Waits until the cluster's
-    /// status lists its nodes before it accepts connections. A failed `accept` is retried after a pause.
+    /// Serves requests on the supervisor's control socket until this future is dropped. Starts to accept connections
+    /// once the cluster status lists the nodes, so that no client sees an empty cluster.
     pub async fn serve(mut self, mut context: ControlContext) {
         let has_nodes = |status: &Arc<ClusterStatus>| !status.nodes.is_empty();
         if context.status.wait_for(has_nodes).await.is_err() {

@@ -76,7 +76,8 @@ impl ClusterHandle {
         Ok(Self { supervisor, ..self })
     }
 
-    /// Whether connecting to the supervisor fails with `NotRunning`. Other errors do not count as stopped.
+    /// Whether the supervisor has stopped. Tries to connect to it, and returns true only if that fails with
+    /// `NotRunning`.
     pub async fn has_stopped(&self) -> bool {
         let dialed = self.dial().await;
         dialed.is_err_and(|error| error.code == ControlErrorCode::NotRunning)
@@ -110,8 +111,9 @@ impl ClusterHandle {
         self.request(&request, timeout + ANSWER_TIMEOUT).await
     }
 
-    /// Applies an action to nodes and waits until it has taken effect. After `lasting` it is reverted. Fails
-    /// if the selector cannot be resolved, or the action has no effect in time.
+    /// Applies `action`, such as a kill or pause, to the selected nodes, and waits until it has taken effect. If
+    /// `lasting` is set, the action is undone after that time. Fails if `select` cannot be resolved to nodes, or the
+    /// wait times out.
     pub async fn act(
         &self,
         action: NodeAction,
@@ -182,9 +184,10 @@ impl ClusterHandle {
         link_probe::answers(address, greeting, within).await
     }
 
-    /// Probes the nodes that `status` lists as ready, because the supervisor notices failures only after a timeout.
-    /// Marks a node in `status` as not ready if it does not respond or is cut off from the majority. If the metadata
-    /// leader is not ready, marks all nodes. `engine` determines the probe timeout.
+    /// Corrects `status` by probing the nodes that it lists as ready, because the supervisor notices failures only
+    /// after a timeout. Marks a node as not ready if it does not respond or is cut off from the majority. If the
+    /// metadata leader is not ready, marks all nodes as waiting for a new leader. `engine` determines the probe
+    /// timeout.
     pub async fn confirm_ready(&self, status: &mut ClusterStatus, engine: &Engine) {
         let within = engine.request_timeout(PROBE_TIMEOUT);
         let probes = status.nodes.iter().map(async |node| {

@@ -16,8 +16,8 @@ pub fn locate(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, C
     spec.ok_or_else(|| no_cluster(name))
 }
 
-/// Deletes a stopped cluster with all its data. If only the log of its supervisor is left, deletes the log.
-/// Fails if the cluster is running, does not exist, or cannot be removed.
+/// Deletes a stopped cluster's data and its supervisor's log. Fails if the cluster is running, neither the data nor the
+/// log exists, or a file cannot be removed.
 pub fn wipe(user_dirs: &UserDirs, name: &ClusterName) -> Result<(), ControlError> {
     if find(user_dirs, name).is_none() {
         let removed = std::fs::remove_file(user_dirs.supervisor_log(name));

@@ -121,10 +121,11 @@ impl Spawner {
         })
     }
 
-    /// Spawns a supervisor: `PROGRAM supervise`, with pipes on stdin and stdout, and stderr redirected to `log`. Fails
-    /// if the program cannot be executed.
+    /// Spawns a supervisor by running this spawner's executable with the argument `supervise`. Its stdin and stdout are
+    /// pipes, and its stderr goes to `log`. Fails if the executable cannot be run.
     ///
-    /// The supervisor starts in the caller's process group, because a process group leader cannot call `setsid`.
+    /// The supervisor must be able to detach with `setsid`, which fails in a process group leader. It therefore starts
+    /// in the caller's process group.
     pub fn supervisor(&self, log: File) -> io::Result<Child> {
         self.command()
             .arg("supervise")
@@ -199,8 +200,8 @@ impl ExitWatcher {
         Self::spawn(r#"kill -s KILL -- "-$1""#, &pid.to_string())
     }
 
-    /// Spawns a shell that runs `script`, with `argument` as `$1`, when its stdin closes. Fails if the shell
-    /// cannot be spawned.
+    /// Spawns a shell that runs `script` when the returned watcher is dropped or this process exits. The script gets
+    /// `argument` as `$1`. Fails if the shell cannot be spawned.
     pub fn spawn(script: &str, argument: &str) -> io::Result<Self> {
         shell(&format!("read cancelled && exit; {script}"))
             .args(["chronik-dev", argument])
@@ -237,8 +238,10 @@ fn shell(script: &str) -> Command {
     command
 }
 
-/// Runs a user's shell command. Dropping the future kills the command's process group. If the command exits by
-/// itself, its background processes keep running, because one may be a broker. Fails if the shell cannot be spawned.
+/// Runs a user's shell command and waits for it to exit. Fails if the shell cannot be spawned.
+///
+/// Dropping the future kills the command's process group. If the command exits by itself, its background processes keep
+/// running, so that a command can start a broker.
 pub async fn shell_command(script: &str, stderr: File) -> io::Result<ExitStatus> {
     let mut child = shell(script).stderr(stderr).spawn()?;
     let watcher = ExitWatcher::killing_group_of(&child)?;
@@ -253,8 +256,9 @@ impl NodeProcess {
         self.child.id()
     }
 
-    /// Sends a signal to the node's process. For an external broker implementation, signals the whole process group.
-    /// Does nothing if the node has exited. Fails if the kernel refuses the signal.
+    /// Sends a signal to the node's process. For an external engine such as Apache Kafka, signals the whole process
+    /// group, to reach child processes too. Does nothing if the node has exited. Fails if the kernel refuses the
+    /// signal.
     pub fn signal(&mut self, signal: Signal) -> io::Result<()> {
         if self.is_own_engine {
             return send(&self.child, signal);
@@ -316,7 +320,8 @@ pub fn send(child: &Child, signal: Signal) -> io::Result<()> {
     }
 }
 
-/// Asserts that this is the main thread, which lives as long as the process.
+/// Panics unless this is the main thread. Only that thread may spawn nodes, because a node dies with the thread that
+/// spawned it.
 pub fn assert_main_thread() {
     assert_eq!(
         std::thread::current().name(),

@@ -25,7 +25,7 @@ impl TerminationSignals {
         })
     }
 
-    /// Waits for SIGINT, SIGTERM or, if it is handled, SIGHUP.
+    /// Waits for SIGINT, SIGTERM or SIGHUP. Under `nohup`, SIGHUP stays ignored.
     pub async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

@@ -73,8 +73,11 @@ fn check_name(path: &Path, spec: &ClusterSpec, request: &LaunchRequest) -> Resul
     })
 }
 
-/// Loads or creates the spec and leases the ports. Fails if the spec is unusable or contradicts the request,
-/// or a port is taken; a new directory without a spec is then removed.
+/// Prepares a cluster's start: loads or creates its configuration file in the directory `claimed`, and reserves its
+/// ports.
+///
+/// Fails if that file is unusable or contradicts `request`, or if a port is taken. On failure, removes the directory if
+/// it is new and has no configuration file yet.
 pub async fn prepare(
     user_dirs: &UserDirs,
     claimed: ClaimedDir,

@@ -19,10 +19,9 @@ pub fn find(user_dirs: &UserDirs, name: &ClusterName) -> Option<ClusterDir> {
     entry_at(&user_dirs.clusters().join(name.as_str()))
 }
 
-/// Creates a symlink so that commands can find the cluster in `path` by name. A cluster needs this if it was created
-/// under a different user data directory.
-///
-/// Does nothing if the name is in use or `path` has no cluster. Fails if the symlink cannot be created.
+/// Adds a symlink to `path` to the user's directory of clusters, so that commands can find the cluster in `path` by its
+/// name. Does nothing if that name is already registered or `path` holds no cluster. Fails if the symlink cannot be
+/// created.
 pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError> {
     let name = spec_in(path).and_then(|spec| spec.name.parse::<ClusterName>().ok());
     let Some(name) = name.filter(|name| find(user_dirs, name).is_none()) else {

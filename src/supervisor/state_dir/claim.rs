@@ -46,10 +46,10 @@ impl ClaimedDir {
         &self.dir
     }
 
-    /// Saves the cluster's id. Later commands find the cluster's directory through a symlink, and use the id to check
-    /// that it still holds the same cluster.
+    /// If the cluster's directory is reached through a symlink, saves the cluster's id so that later commands can check
+    /// that the symlink still leads to the same cluster.
     ///
-    /// Call this after the cluster's configuration was first saved. Fails if the id file cannot be written.
+    /// The id comes from the cluster's configuration file, which must already exist. Fails if the id cannot be saved.
     pub fn store_id(&self) -> Result<(), DirectoryError> {
         link::store_id(&self.entry)
     }
@@ -78,9 +78,8 @@ impl ClaimedDir {
         }
     }
 
-    /// Deletes the cluster's directory and its symlink in [`UserDirs::clusters`], then releases the directory lock.
-    /// Also deletes the supervisor's log if it is empty. The nodes' logs are kept if [`ClusterDir::keep_logs`] was
-    /// called.
+    /// Deletes the cluster's directory and any symlink to it in [`UserDirs::clusters`], then releases the directory
+    /// lock. To preserve the nodes' logs, call [`ClusterDir::keep_logs`] first.
     ///
     /// Fails if a file cannot be removed, or if the directory lacks the file that marks it as created by this tool.
     pub fn wipe(self) -> Result<(), DirectoryError> {
@@ -103,8 +102,8 @@ impl ClaimedDir {
         Ok(())
     }
 
-    /// Deletes the cluster's directory and its supervisor's log. Fails if a file cannot be emptied or removed, or if
-    /// the directory is not marked as created by this tool.
+    /// Deletes the cluster's directory and its supervisor's log. Fails on an I/O error, or if the directory is not
+    /// marked as created by chronik-dev.
     pub fn wipe_with_log(self) -> Result<(), DirectoryError> {
         if self.log.exists() {
             super::create_file(&self.log).map_err(io_error("empty", &self.log))?;
@@ -221,8 +220,9 @@ pub fn claim(
     }
 }
 
-/// Tries to lock the directory of an existing cluster for this process. Returns `Busy` if a running process holds the
-/// lock, and `None` if the directory has been removed. Fails if its path cannot be resolved or opened.
+/// Tries to lock the directory of an existing cluster for this process. Returns `Some(Busy)` if another process holds
+/// the lock, and `None` if the directory was removed during the call. Fails if the directory's path cannot be resolved
+/// or opened.
 pub fn take_existing(
     user_dirs: &UserDirs,
     name: &ClusterName,

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use super::{DirectoryError, create_file, io_error, spec_in};
 
-/// Creates the symlink `link` to a cluster's `directory`, so that commands can find the cluster by name. Also saves the
-/// cluster's id in a file. Fails if `link` exists and leads elsewhere, or on an I/O error.
+/// Creates the symlink `link` to a cluster's `directory`, so that commands can find the cluster by name. Saves the
+/// cluster's id beside the link, so that they notice if the directory later holds another cluster. Fails if `link`
+/// exists and leads elsewhere, or on an I/O error.
 pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     remove_id(link)?;
     match std::os::unix::fs::symlink(directory, link) {
@@ -20,11 +21,11 @@ pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     store_id(link)
 }
 
-/// Saves a cluster's id, so that later commands can detect that another cluster has reused its directory. `entry` is
-/// the symlink to that directory, and the id goes into a file beside it.
+/// Saves a cluster's id in a file beside `entry`, the symlink to its directory. Later commands can then detect that
+/// another cluster has reused the directory.
 ///
-/// Removes the id file if the cluster is missing or ephemeral, or if `entry` is not a symlink. Fails if the file cannot
-/// be written or removed.
+/// Only a symlink to an existing, non-ephemeral cluster needs this file; for any other `entry`, an old one is removed.
+/// Fails if the file cannot be written or removed.
 pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
     let spec = spec_in(entry).filter(|spec| entry.is_symlink() && !spec.ephemeral);
     let Some(id) = spec.map(|spec| spec.id.to_string()) else {

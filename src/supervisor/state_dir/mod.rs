@@ -268,11 +268,13 @@ impl ClusterDir {
         }
     }
 
-    /// Loads the cluster's saved configuration; `None` if there is none. It is stored twice, and a corrupt copy is
-    /// repaired from the intact one. The caller must hold the directory's lock.
+    /// Loads the cluster's saved configuration; `None` if there is none. The caller must hold the directory's lock.
     ///
-    /// If both copies are corrupt, renames the file and fails. Also fails if the file is unreadable, has another format
-    /// version, or contains broker launch commands that another user could have written.
+    /// The configuration file has a backup. If one of the two is corrupt, it is restored from the other. If both are,
+    /// this renames the configuration file to set it aside, and fails.
+    ///
+    /// Also fails if the file is unreadable or has an unsupported format version. For security, it rejects a file with
+    /// broker launch commands that another user could have written.
     pub fn load_or_set_aside(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         match self.load_spec() {
             Err(DirectoryError::Damaged { path, source }) => Err(set_aside(path, source)),

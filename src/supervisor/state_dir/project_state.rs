@@ -32,8 +32,8 @@ pub struct SeedState {
 }
 
 impl ClusterDir {
-    /// Takes the lock that lets one command at a time set up topics, until the file is closed. `None` if another
-    /// process has it. Fails on an I/O error.
+    /// Tries to take the lock that lets one command at a time set up the cluster's topics. Dropping the returned file
+    /// releases the lock. Returns `None` if another process holds it. Fails on an I/O error.
     pub fn try_lock_project(&self) -> Result<Option<File>, DirectoryError> {
         let path = self.path().join(PROJECT);
         let dir = create_private(&path)
@@ -46,7 +46,8 @@ impl ClusterDir {
         }
     }
 
-    /// Loads the state, which is empty if no project file was ever applied. Fails if it is unreadable or corrupt.
+    /// Loads which project file (`chronik.toml`) was applied to this cluster, and which topics it has seeded with
+    /// records. Returns an empty state if none was ever applied. Fails if the saved state is unreadable or corrupt.
     pub fn project_state(&self) -> Result<ProjectState, DirectoryError> {
         let path = self.project_state_file();
         match fs::read(&path) {
@@ -57,8 +58,8 @@ impl ClusterDir {
         }
     }
 
-    /// Stores the state durably and atomically, if it has changed. The caller must have [`Self::try_lock_project`].
-    /// Fails on an I/O error.
+    /// Durably and atomically stores `state`: the path of the cluster's project file, and the progress of seeding its
+    /// topics. The caller must hold the lock from [`Self::try_lock_project`]. Fails on an I/O error.
     pub fn save_project_state(&self, state: &ProjectState) -> Result<(), DirectoryError> {
         if self.project_state().is_ok_and(|stored| stored == *state) {
             return Ok(());

@@ -61,8 +61,8 @@ impl UserDirs {
         opened.map_err(|source| UserDirError::Io { path, source })
     }
 
-    /// Opens the port locks in `/tmp`, which all supervisors of this user share. Falls back to a runtime directory if
-    /// `/tmp` is not writable. Fails if no lock directory can be opened.
+    /// Opens the directory of lock files with which this user's supervisors reserve ports. Fails if no such directory
+    /// can be opened.
     pub fn port_locks(&self) -> Result<PortLocks, LockError> {
         let mut roots = std::iter::once(shared_root()).chain(self.runtime_roots());
         let root = roots.find(|root| ensure_private(root).is_ok());

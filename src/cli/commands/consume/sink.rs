@@ -34,6 +34,8 @@ enum Style<'a> {
 }
 
 impl<'a> Sink<'a> {
+    /// Creates the output of the `consume` command, with the record format and record limit from `args`. If `printer`
+    /// is in `--json` mode, the records are collected for a single JSON result.
     pub fn new(printer: &Printer, args: &'a Args) -> Self {
         let format = match (printer.format, args.format.as_str()) {
             (Format::Json, _) => Style::Envelope(Vec::new()),

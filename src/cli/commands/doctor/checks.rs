@@ -58,7 +58,8 @@ pub enum Severity {
 }
 
 impl Finding {
-    /// A check that found no problem.
+    /// Creates the result of a `doctor` check that found no problem. `check` is its name, and `text` describes what it
+    /// observed.
     pub fn good(check: &'static str, text: impl Into<String>) -> Self {
         Self {
             check,

@@ -28,6 +28,7 @@ pub struct ImportedSetup {
 pub struct NamesByReason(BTreeMap<String, BTreeSet<String>>);
 
 impl NamesByReason {
+    /// Adds `name` to the set of names that are listed under `reason`.
     pub fn add(&mut self, name: &str, reason: &str) {
         self.0
             .entry(reason.to_owned())
@@ -35,7 +36,7 @@ impl NamesByReason {
             .insert(name.to_owned());
     }
 
-    /// One line for each reason, such as `a, b (reason)`.
+    /// Formats one line per reason, with the names that were added for it: `name1, name2 (reason)`.
     pub fn lines(&self) -> Vec<String> {
         self.0
             .iter()
@@ -54,7 +55,8 @@ struct Listener<'a> {
 }
 
 impl ImportedSetup {
-    /// Imports the server.properties of one broker. It has no nodes if no key is a setting of Kafka.
+    /// Derives a cluster setup from one broker's `server.properties`. Returns an empty setup if `properties` contains
+    /// no known Kafka setting.
     pub fn of_properties(properties: &BrokerProperties) -> Self {
         let mut setup = Self::default();
         if properties.keys().any(|name| is_known(name)) {
@@ -68,8 +70,9 @@ impl ImportedSetup {
         setup
     }
 
-    /// Adds a node, its port and its settings. `on_host` maps a port of the broker to the port that is published on
-    /// the host, if any.
+    /// Imports a broker of the user's existing setup as one more node, with the client port and settings from its
+    /// `properties`. `on_host` maps a port in the broker's container to the port on the host, or to `None` if it is not
+    /// published.
     pub fn add_broker(
         &mut self,
         properties: &BrokerProperties,
@@ -97,7 +100,8 @@ impl ImportedSetup {
         }
     }
 
-    /// Adds a topic with those of its configs that are applied here. An invalid name gives a warning instead.
+    /// Adds a topic, without the configs that chronik-dev does not apply. If the topic's name is invalid, skips the
+    /// topic and records a warning.
     pub fn add_topic(&mut self, mut topic: NewTopic) {
         if valid_name(&topic.name).is_err() {
             self.warnings.insert(format!(
@@ -112,7 +116,8 @@ impl ImportedSetup {
         self.topics.insert(topic.name.clone(), topic);
     }
 
-    /// One line for each thing that the project file has.
+    /// Lists for the user what `init` imported into `chronik.toml`: one line for each cluster option, broker setting
+    /// and topic.
     pub fn taken_over(&self) -> Vec<String> {
         let topics = self.topics.keys().map(|name| format!("topic {name}"));
         self.cluster_keys()

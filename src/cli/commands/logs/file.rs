@@ -40,7 +40,7 @@ impl LogFile {
         }
     }
 
-    /// A log of which only the last `bytes` bytes are read.
+    /// Creates a reader for the log file of `node`. Reading starts at most `bytes` bytes before the file's current end.
     pub fn tail(node: NodeId, path: PathBuf, bytes: u64) -> Self {
         let length = std::fs::metadata(&path).map_or(0, |file| file.len());
         let mut log = Self::new(node, path);

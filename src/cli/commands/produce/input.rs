@@ -14,7 +14,8 @@ pub enum Source {
 }
 
 impl Source {
-    /// `count` generated records of `size` bytes or, without `count`, the lines of stdin.
+    /// Creates a source that generates `count` records of `size` bytes each. If `count` is `None`, the source reads
+    /// lines from stdin instead.
     pub fn of(count: Option<u64>, size: usize) -> Self {
         match count {
             Some(left) => Self::Count { left, size },
@@ -22,8 +23,8 @@ impl Source {
         }
     }
 
-    /// Returns the next line to produce, or `None` at the end of the input. If this source generates its lines, the
-    /// line starts with `number`. Fails if stdin cannot be read.
+    /// Returns the next line to produce, or `None` at the end of the input. Lines are either read from stdin or
+    /// generated; a generated line is `number` padded with dots. Fails if stdin cannot be read.
     pub async fn next(&mut self, number: u64) -> std::io::Result<Option<Line>> {
         match self {
             Self::Lines(lines) => lines.recv().await.transpose(),

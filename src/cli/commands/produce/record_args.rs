@@ -42,7 +42,8 @@ fn header(text: &str) -> Result<Header, &'static str> {
 }
 
 impl RecordArgs {
-    /// The record of a line; `None` for an empty line of JSON input. Fails if a JSON line is not a record.
+    /// Converts one input line of the `produce` command to a record. With `--format json`, returns `None` for a blank
+    /// line, and fails if the line does not describe a record.
     pub fn record(&self, line: &Bytes) -> serde_json::Result<Option<InputRecord>> {
         let mut record = match self.format {
             LineFormat::Json if line.trim_ascii().is_empty() => return Ok(None),

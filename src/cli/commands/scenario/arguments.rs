@@ -216,7 +216,8 @@ impl Args {
         sizes.repeat(self.runs as usize)
     }
 
-    /// Creates the report directory, if one was requested. Fails if the report or the JUnit file cannot be written.
+    /// Checks in advance that the paths given by `--report` and `--junit` are writable, and fails if one is not.
+    /// Creates the `--report` directory if it is missing.
     pub fn check_outputs(&self) -> Result<(), Failure> {
         let failed = |path: &Path, source| {
             Failure::system(format!("cannot write {}", path.display()), &source)

@@ -34,7 +34,7 @@ impl ProgressLine {
         }
     }
 
-    /// Sets the title of a new run.
+    /// Resets the progress line for a new scenario run, and sets its title.
     pub fn title(&mut self, title: String) {
         self.title = title;
         self.step.clear();

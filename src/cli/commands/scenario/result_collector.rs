@@ -19,6 +19,8 @@ pub struct ResultCollector {
 }
 
 impl ResultCollector {
+    /// Creates an empty collector of scenario results. Its report will show the random `seed` of the runs, and list the
+    /// `skipped` scenarios.
     pub fn new(seed: u64, skipped: Vec<SkippedScenario>) -> Self {
         Self {
             report: Report {

@@ -22,8 +22,8 @@ use crate::supervisor::{
 /// Without `--timeout`, `up` then gives up.
 const DURING_FAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Runs `up` on a cluster that is already running: starts exited nodes, resumes paused ones, and waits for
-/// readiness. Fails if the options conflict with the cluster's spec, or on a timeout.
+/// Runs `up` on a cluster that is already running: starts exited nodes, resumes paused ones, and waits until the
+/// cluster is ready. Fails if `request` conflicts with the cluster's stored configuration, or on a timeout.
 pub async fn attach(
     printer: &Printer,
     args: &Args,

@@ -75,7 +75,8 @@ pub struct ProjectFile {
 }
 
 impl ProjectFile {
-    /// Fails if the file cannot be read.
+    /// Reads the text of the project file (`chronik.toml`) at `path`, without parsing it. Fails if the file cannot be
+    /// read or is not UTF-8.
     pub fn read(path: PathBuf) -> Result<Self, Failure> {
         let text = read_regular(&path)
             .and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other))
@@ -95,7 +96,8 @@ impl ProjectFile {
         })
     }
 
-    /// The key `name`; `None` if it is absent. Fails if it is invalid, or the file is not TOML.
+    /// The cluster name that the project file sets with its `name` key; `None` if the key is absent. Fails if the name
+    /// is invalid or the file is not TOML.
     pub fn name(&self) -> Result<Option<ClusterName>, Failure> {
         #[derive(Deserialize)]
         struct NameKey {
@@ -104,7 +106,8 @@ impl ProjectFile {
         Ok(self.keys::<NameKey>()?.name)
     }
 
-    /// See [`Project::load`].
+    /// Parses and validates this `chronik.toml`. Its settings must be valid for `engine`, or for the engine named in
+    /// the file if `engine` is `None`. Fails with the line of the first mistake.
     pub fn parse(mut self, engine: Option<&str>) -> Result<Project, Failure> {
         let keys: FileKeys = self.keys()?;
         self.checks_configs = engine

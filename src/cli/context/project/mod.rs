@@ -40,8 +40,9 @@ pub struct Project {
 }
 
 impl Project {
-    /// Reads a project file with its seeds; without a `path` the project is empty. `engine` overrides the file's engine
-    /// in deciding which settings are valid. Fails with the line of the first mistake.
+    /// Loads the project file at `path`, and the seed records that it names for its topics. Returns an empty project if
+    /// `path` is `None`. Validates the settings for `engine`, or for the file's own engine if that is `None`. Fails if
+    /// a file is unreadable or invalid.
     pub fn load(path: Option<PathBuf>, engine: Option<&str>) -> Result<Self, Failure> {
         path.map_or_else(
             || Ok(Self::default()),
@@ -50,8 +51,10 @@ impl Project {
     }
 }
 
-/// The name of the current project's cluster; `None` outside a project. Fails if the file is not TOML or its name is
-/// invalid, or if the cluster belongs to another project. Other mistakes do not keep `down` from working.
+/// Returns the cluster name for the current project file (`chronik.toml`), or `None` if there is no such file.
+/// Validates only the name, so that a mistake in another key cannot block commands such as `down`.
+///
+/// Fails if the file cannot be read as TOML, or the cluster name is invalid or belongs to another project.
 pub fn cluster_name() -> Result<Option<ClusterName>, Failure> {
     let Some(path) = environment::project_file() else {
         return Ok(None);

@@ -36,8 +36,9 @@ pub enum SeedAttempt {
 }
 
 impl Seed {
-    /// Parses the JSON lines of the file `path`. Fails at the first line that is no record, or that a topic with these
-    /// partitions and configs would reject.
+    /// Parses `content`, a seed file with one JSON record per line. `path` names the file in errors. Fails at the first
+    /// line that is not a valid record, or that a topic with this number of `partitions` and these `configs` would
+    /// reject.
     pub fn parse(
         path: &Path,
         content: &[u8],
@@ -72,8 +73,11 @@ impl Seed {
         })
     }
 
-    /// Writes the records that `topic` lacks. Each has a fixed sequence number, so the broker discards a batch of an
-    /// earlier attempt that is still in flight (KIP-98). Fails if a leader rejects a batch or does not answer.
+    /// Produces the records of this seed file to `topic`. If `attempt` resumes an interrupted one, skips the records
+    /// that are already written. Fails if a leader rejects a batch or does not respond.
+    ///
+    /// All attempts use the producer id in `state` and the same sequence numbers, so the broker discards duplicates
+    /// (KIP-98).
     pub async fn write(
         &self,
         admin: &ClusterAdmin,

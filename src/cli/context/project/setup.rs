@@ -35,7 +35,9 @@ pub struct ProjectSetup<'a> {
 }
 
 impl<'a> ProjectSetup<'a> {
-    /// Waits until no other command sets up the cluster. Fails on a timeout, or if the cluster is not running.
+    /// Waits for the lock that lets one command at a time set up the topics of `cluster`. The returned value holds the
+    /// lock. Fails on a timeout, if the cluster is not running, or if it belongs to a different `chronik.toml` than
+    /// `project`.
     pub async fn lock(project: &'a Project, cluster: &Cluster) -> Result<Self, Failure> {
         let target = Target::of(cluster.clone()).await?;
         let dir = find(&user_dirs(), &cluster.name).ok_or_else(|| cluster.not_running())?;
@@ -64,8 +66,9 @@ impl<'a> ProjectSetup<'a> {
         })
     }
 
-    /// Adds the missing topics, partitions, configs and seeds. Returns a warning for each difference that stays. Fails
-    /// if the brokers reject a change or do not answer.
+    /// Adds the topics, partitions, configs and seed records that the project file declares and the cluster lacks.
+    /// Returns a warning for each remaining difference between the file and the cluster. Fails if the brokers reject a
+    /// change or do not answer.
     pub async fn apply(mut self) -> Result<Vec<String>, Failure> {
         self.state.seeds = self.dir.project_state()?.seeds;
         let before = self
@@ -75,7 +78,10 @@ impl<'a> ProjectSetup<'a> {
         self.add_missing(&before.topics).await
     }
 
-    /// Aborts open transactions, deletes all topics, groups and dynamic configs, and then does what [`Self::apply`] does.
+    /// Resets the cluster to the state that the project file describes. Aborts open transactions, deletes all topics,
+    /// consumer groups and dynamic configs, and then recreates the project's topics and seed records.
+    ///
+    /// Returns warnings for the user. Fails if the brokers reject a change or do not respond.
     pub async fn reset(self) -> Result<Vec<String>, Failure> {
         let target = &self.target;
         target

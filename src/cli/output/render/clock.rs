@@ -10,7 +10,8 @@ pub fn timestamp(time: SystemTime) -> String {
     timestamp_of(since.as_millis() as i64).unwrap_or_default()
 }
 
-/// The timestamp for milliseconds since 1970; `None` before 1970 and after 9999.
+/// Formats `ms`, in milliseconds since the Unix epoch, as a UTC timestamp such as `2024-01-31T12:00:00.000Z`. `None` if
+/// the year is before 1970 or after 9999.
 pub fn timestamp_of(ms: i64) -> Option<String> {
     let nanos = i128::from(ms) * 1_000_000;
     let time = OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?;

@@ -97,7 +97,8 @@ impl ClusterAdmin {
         }))
     }
 
-    /// Commits the next offset to read in partitions of a topic. Fails if the group has members.
+    /// Sets the committed offsets of the consumer group `group`. `next` maps partitions of `topic` to the next offset
+    /// to read. Fails if the coordinator is unreachable or rejects the commit, as it does while the group has members.
     pub async fn commit(
         &self,
         group: &str,
@@ -132,8 +133,8 @@ impl ClusterAdmin {
         }
     }
 
-    /// Removes the members of all groups, and deletes the groups. A group stays if a running consumer joins it again at
-    /// once. Fails if a coordinator is unavailable.
+    /// Deletes all consumer groups, after removing their members. Skips a group if a consumer rejoins it between these
+    /// two steps. Fails if a coordinator is unavailable.
     pub async fn delete_all_groups(&self) -> Result<(), CallError> {
         for name in self.group_names().await? {
             let coordinator = self.coordinator(&name).await?;

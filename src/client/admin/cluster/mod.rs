@@ -76,8 +76,8 @@ impl BrokerAddresses {
         })
     }
 
-    /// Runs `work` until it succeeds, each time with new metadata. Fails with an error that is not retriable, or with
-    /// the first error after `limit`.
+    /// Runs `work` until it succeeds, with fresh cluster metadata for each attempt. Gives up and returns the last error
+    /// if it is not retriable, or if the time `limit` has passed.
     pub async fn retry<T>(
         &self,
         limit: Duration,
@@ -160,7 +160,8 @@ impl ClusterAdmin {
         })
     }
 
-    /// Deletes the configs that were set for brokers while they run. Fails if a broker does not answer.
+    /// Deletes all dynamic broker configs (those set at run time), both cluster-wide and per broker. Fails if a broker
+    /// does not respond.
     pub async fn delete_dynamic_configs(&self) -> Result<(), CallError> {
         self.any.delete_dynamic_configs("").await?;
         try_join_all(self.connections.keys().map(async |node| {
@@ -173,7 +174,8 @@ impl ClusterAdmin {
         .map(drop)
     }
 
-    /// Aborts all open transactions by fencing their producers (KIP-98). Fails with a retriable error until they have ended.
+    /// Aborts all open transactions by fencing their producers (KIP-98). Fails with a retriable error while an abort is
+    /// in progress, so repeat the call until it succeeds.
     pub async fn abort_transactions(&self) -> Result<(), CallError> {
         let states = ["Ongoing", "PrepareAbort", "PrepareCommit"]
             .map(Into::into)

@@ -29,13 +29,15 @@ impl ClusterAdmin {
             .await
     }
 
-    /// From the log start to the high watermark of a partition. Fails if its leader does not answer.
+    /// Returns a partition's offset range, from the log start offset to the high watermark. Fails if its leader does
+    /// not respond.
     pub async fn range(&self, topic: &str, partition: u32) -> Result<Range<i64>, CallError> {
         Ok(self.offset(topic, partition, OffsetSpec::Earliest).await?
             ..self.offset(topic, partition, OffsetSpec::Latest).await?)
     }
 
-    /// The [`Self::range`] of each partition, or `only` of one. Fails if the topic is unknown or a leader does not answer.
+    /// Returns the offset range, from log start to high watermark, of each partition of `topic`. If `only` is set,
+    /// includes just that partition. Fails if the topic is unknown or a leader does not answer.
     pub async fn ranges(&self, topic: &str, only: Option<u32>) -> Result<OffsetRanges, CallError> {
         let mut ranges = OffsetRanges::new();
         for partition in 0..self.topic(topic)?.partitions.len() as u32 {
@@ -46,8 +48,9 @@ impl ClusterAdmin {
         Ok(ranges)
     }
 
-    /// The last `count` records in `ranges`, each with its partition, newest first. Timestamps decide between
-    /// partitions, and offsets within one. Fails if a leader does not answer.
+    /// Returns the newest `count` records within the offset `ranges` of `topic`, as (partition, record) pairs, newest
+    /// first. Records of one partition are ordered by offset, and the partitions are merged by timestamp. Fails if a
+    /// partition's leader does not answer.
     pub async fn last_records(
         &self,
         topic: &str,

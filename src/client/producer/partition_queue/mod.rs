@@ -87,10 +87,11 @@ impl PartitionQueue {
         }
     }
 
-    /// Adds a record to the open batch. Starts a new batch first if the record would exceed `max_batch` bytes.
+    /// Adds `record` to the open batch, and returns how many records were pushed before it. `at` is the time at which
+    /// the record was due to be sent.
     ///
-    /// Returns the record's number in this queue. Returns `None` and adds nothing if the batch is full and the queue is
-    /// waiting for a producer id.
+    /// If the batch would exceed `max_batch` bytes, first closes it and opens a new one. Closing is not possible while
+    /// the queue waits for a producer id; then nothing is added and `None` is returned.
     pub fn push(&mut self, record: NewRecord<'_>, at: Instant, max_batch: usize) -> Option<u64> {
         if !self.open.is_empty() && self.open.size() + record.size() > max_batch {
             self.seal();
@@ -153,7 +154,8 @@ impl PartitionQueue {
         self.in_flight.back()
     }
 
-    /// Removes the in-flight batch whose first record has the number `first`; `None` if there is none.
+    /// Removes and returns the in-flight batch that starts with record number `first`; `None` if there is none. The
+    /// producer numbers each partition's records from 0.
     pub fn remove_in_flight(&mut self, first: u64) -> Option<SealedBatch> {
         let at = self
             .in_flight
@@ -162,7 +164,8 @@ impl PartitionQueue {
         self.in_flight.remove(at)
     }
 
-    /// Whether all records before record number `first` are acked or given up.
+    /// Whether all records before record number `first` have been acked or abandoned. The producer numbers each
+    /// partition's records from 0.
     pub fn is_head(&self, first: u64) -> bool {
         let before = |batch: &SealedBatch| batch.first < first;
         !self.in_flight.iter().any(before) && !self.ready.iter().any(before)
@@ -177,8 +180,7 @@ impl PartitionQueue {
         self.draining = true;
     }
 
-    /// Abandons the finished batches that are waiting to be sent, and returns them. Batches in flight stay in the
-    /// queue, but are not retried.
+    /// Removes and returns the sealed batches that are waiting to be sent. Batches in flight are not removed.
     ///
     /// An idempotent producer then needs a new producer id, because its sequence numbers may have a gap.
     pub fn give_up(&mut self) -> VecDeque<SealedBatch> {
@@ -186,9 +188,8 @@ impl PartitionQueue {
         std::mem::take(&mut self.ready)
     }
 
-    /// Gives up on all queued batches if the oldest record has waited too long, and returns them. `due_at` is the
-    /// cutoff: a record has waited too long if it should have been sent by then. Removes nothing while a batch is in
-    /// flight.
+    /// Enforces the delivery timeout: if the oldest queued record was due to be sent at or before `due_at`, removes and
+    /// returns all queued batches. Removes nothing while a batch is in flight.
     pub fn expire(&mut self, due_at: Instant) -> VecDeque<SealedBatch> {
         let oldest = self.ready.front().map(|batch| batch.due_at);
         let expired = oldest
@@ -238,8 +239,8 @@ impl PartitionQueue {
 
     /// Forgets the partition's leader after a failed request to `broker`. Does nothing if `broker` is not the leader.
     ///
-    /// If the request timed out, set `silent` to the time until which to avoid that leader. Until then, the queue
-    /// ignores metadata that names the same leader and epoch.
+    /// If the request timed out, pass a deadline in `silent`, and otherwise `None`. Until that deadline, the queue
+    /// avoids the unresponsive leader by ignoring metadata with the same leader and epoch.
     pub fn lose_leader(&mut self, broker: NodeId, silent: Option<Instant>) {
         if let Route::Known(leader) = self.route
             && leader.node == broker

@@ -19,7 +19,7 @@ pub fn describe() -> DescribeAclsResponse {
         .with_error_message(Some(text(MESSAGE)))
 }
 
-/// Returns SECURITY_DISABLED for each ACL.
+/// Handles CreateAcls: rejects each ACL with `SECURITY_DISABLED`, as Kafka does without an authorizer.
 pub fn create(request: &CreateAclsRequest) -> CreateAclsResponse {
     let refusal = AclCreationResult::default()
         .with_error_code(SecurityDisabled.code())
@@ -27,7 +27,7 @@ pub fn create(request: &CreateAclsRequest) -> CreateAclsResponse {
     CreateAclsResponse::default().with_results(vec![refusal; request.creations.len()])
 }
 
-/// Returns SECURITY_DISABLED for each filter.
+/// Handles DeleteAcls. This broker has no ACLs, so each filter in the request gets the error SECURITY_DISABLED.
 pub fn delete(request: &DeleteAclsRequest) -> DeleteAclsResponse {
     let refusal = DeleteAclsFilterResult::default()
         .with_error_code(SecurityDisabled.code())

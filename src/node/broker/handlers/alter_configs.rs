@@ -132,8 +132,9 @@ pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiEr
     }
 }
 
-/// Returns `value` if it is valid for the config `name` of the resource type `kind`. Fails with `InvalidRequest` for a
-/// null value or an invalid broker config, and with `InvalidConfig` for an invalid topic config.
+/// Returns `value` if it is valid for the config `name`. `kind` is Kafka's resource type code, for a broker or a topic.
+/// Fails with `InvalidRequest` for a null value or an invalid broker config, and with `InvalidConfig` for an invalid
+/// topic config.
 pub fn checked_value(kind: i8, name: &str, value: Option<&StrBytes>) -> Result<String, ApiError> {
     let value = required_value(name, value)?;
     let (checked, code) = match kind {

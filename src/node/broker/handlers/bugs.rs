@@ -62,8 +62,8 @@ pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError>
     }
 }
 
-/// Returns a copy of `batch` if the planted bug `plain-batch-stored-twice` is enabled and selects this batch. The
-/// caller appends the copy as a duplicate. Idempotent batches are never selected.
+/// Implements the planted bug `plain-batch-stored-twice`, which duplicates some non-idempotent batches. Returns a copy
+/// of `batch` for the caller to append, or `None` if the bug is disabled or spares this batch.
 pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
     let is_due = planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && is_due(batch);
     is_due.then(|| batch.clone())
@@ -102,11 +102,10 @@ fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition
     led.max_by_key(|other| other.topic() == requested.topic())
 }
 
-/// Whether a deliberately planted bug makes this fetch return no records.
+/// Whether a planted bug makes this fetch return no records.
 ///
-/// With the bug `passive-followers`, followers never return records. With `consumers-starve`, leaders return none from
-/// leader epoch 2 on, but only if `min_bytes` is above 1. That condition lets a scenario still read the logs for its
-/// final checks.
+/// With `passive-followers`, followers never return records. With `consumers-starve`, leaders return none from leader
+/// epoch 2 on. The latter bug spares fetches with a `min_bytes` of at most 1, which scenarios use to verify the logs.
 pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
     match serving {
         ServingRole::Leader { epoch } => {

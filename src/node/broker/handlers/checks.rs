@@ -38,8 +38,9 @@ pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), Respon
     }
 }
 
-/// Checks that the replica leads in the client's epoch. Fails as [`check_epoch`] does if the epochs differ, and
-/// otherwise with `NotLeaderOrFollower` on a follower. Apache Kafka checks in the same order.
+/// Checks that this replica is the partition's leader in `client_epoch`, the leader epoch from the request. Like Apache
+/// Kafka, it first validates the epoch with [`check_epoch`] and returns any error from that. Then it fails with
+/// `NotLeaderOrFollower` if the replica is a follower.
 pub fn check_leader(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
     check_epoch(serving, client_epoch)?;
     match serving {

@@ -26,7 +26,8 @@ type Requested = (TopicName, i32);
 type Answer = Result<(), ApiError>;
 
 /// Handles ElectLeaders (KIP-183, KIP-460): moves the leadership of partitions to their preferred replicas. Failures
-/// are reported as an error code per partition. A request for an unclean election always gets an error code.
+/// are reported as an error code per partition. Unclean elections are always rejected, because they could lose
+/// committed records.
 pub async fn handle(cx: &HandlerContext, request: &ElectLeadersRequest) -> ElectLeadersResponse {
     // Another node may have just created a topic. Without a majority, local state is the best
     // available answer.

@@ -8,8 +8,8 @@ use super::HandlerContext;
 use crate::node::planted_bugs;
 use crate::node::transactions::Producer;
 
-/// Responds to InitProducerId (KIP-98) with an unused producer id. If the request has a known transactional id, its
-/// producer gets the next epoch instead. A failure becomes the response's error code.
+/// Responds to InitProducerId (KIP-98). A new producer gets an unused producer id. A producer with a known
+/// transactional id gets its existing producer id with the next epoch. A failure becomes the response's error code.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

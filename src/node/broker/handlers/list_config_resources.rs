@@ -14,8 +14,8 @@ use super::{HandlerContext, text};
 const WITHOUT_CONFIGS: [i8; 3] = [8, CLIENT_METRICS, 32];
 const CLIENT_METRICS: i8 = 16;
 
-/// Lists the topics and brokers as config resources (ListConfigResources, KIP-1142). Catches up with the committed
-/// metadata first; if that fails, the response may be stale.
+/// Handles ListConfigResources (KIP-1142): lists the topics and brokers as config resources. The response may be stale
+/// if this node cannot reach a majority.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

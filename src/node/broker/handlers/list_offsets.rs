@@ -51,10 +51,10 @@ impl OffsetQuery {
 }
 
 /// Handles ListOffsets: looks up the requested offset of each partition, such as the earliest or latest. A partition
-/// gets an error code unless a majority confirms that this node leads it.
+/// gets an error code unless a majority of its replicas confirms that this node leads it.
 ///
-/// The request's replica id is ignored, because only clients send ListOffsets here. Otherwise kafka-python consumers,
-/// which send 0 instead of -1, would count as replicas and see offsets beyond the high watermark.
+/// Ignores the request's replica id, because kafka-python consumers send 0 instead of -1. Treating them as replicas
+/// would show them offsets beyond the high watermark.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -40,11 +40,11 @@ pub async fn add(
     AddOffsetsToTxnResponse::default().with_error_code(error.map_or(0, |error| error.code()))
 }
 
-/// Stores consumer offsets that take effect when the producer's transaction commits (TxnOffsetCommit). Failures become
-/// error codes in the response.
+/// Handles TxnOffsetCommit: stores consumer offsets that take effect when the producer's transaction commits. Failures
+/// become error codes in the response.
 ///
-/// The transaction coordinator first verifies that the consumer group's `__consumer_offsets` partition is in the
-/// transaction. From version 5 on, it adds the partition instead (KIP-890).
+/// The group's `__consumer_offsets` partition must be part of the transaction. From request version 5 on, this call
+/// adds it (KIP-890). With older versions, the client must have added it.
 pub async fn commit(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,

@@ -58,8 +58,9 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// Builds a view from its parts. `live` lists the nodes that are not known to be down, and `leadership` looks up
-    /// the leader, epoch and ISR of a partition.
+    /// Creates this node's view of the cluster for request handlers. `live` lists the nodes that are not known to be
+    /// down. `controller` is the node to report as the controller, if any. `leadership` looks up the leader, epoch and
+    /// ISR of a partition.
     pub fn new(
         spec: &'a NodeSpec,
         image: Arc<MetadataImage>,
@@ -76,7 +77,8 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// The brokers to list in responses, in order: those that are up or have only just failed.
+    /// The brokers to list in responses, ordered by id. A broker that has failed stays in the list for a grace period
+    /// (`defaults::FAILED_BROKER_LISTED_FOR`).
     pub fn brokers(&self) -> Vec<Endpoint> {
         let nodes = self.spec.node_ids().into_iter();
         nodes

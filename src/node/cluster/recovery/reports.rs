@@ -76,14 +76,14 @@ impl RecoveringReplica {
         terms.max().unwrap_or(0)
     }
 
-    /// Returns the term and log end that this replica must reach to recover from data loss. They are computed from the
-    /// other Raft voters' reports about their logs.
+    /// Returns the term and log end that this replica must reach to recover from data loss, based on the other Raft
+    /// voters' reports about their logs.
     ///
-    /// Returns `None` until all other voters have reported. A missing voter could be a leader that still relies on this
-    /// replica for the lost entries.
+    /// Returns `None` until all other voters have reported, because any of them could be a leader that still relies on
+    /// this replica for the lost entries.
     ///
-    /// Also returns `None` if too many other voters have lost data as well, unless the Raft group is new. Every
-    /// majority with this replica must include a voter that knows where its own log ended.
+    /// Also returns `None` if the voters that have lost track of their log end could form a majority. The reports could
+    /// then miss committed entries. A new Raft group is exempt, because it had no entries to lose.
     pub fn conclusion(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
         let complete = self.reports.values().filter(|report| report.knows_end());
@@ -128,8 +128,8 @@ impl RecoveringReplica {
         self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
     }
 
-    /// Returns the other Raft voters that have not yet reported their log end to this recovering replica. This includes
-    /// voters that responded but do not know where their own log ended.
+    /// Returns the other Raft voters whose log end this recovering replica still does not know. They have either not
+    /// responded, or may have lost entries themselves.
     pub fn missing(&self) -> Vec<NodeId> {
         let knows = |node: &NodeId| self.reports.get(node).is_some_and(ReplicaReport::knows_end);
         let others = self.others.iter().copied();
@@ -155,10 +155,10 @@ impl RecoveringReplica {
         })
     }
 
-    /// Chooses the term and log end that this replica must recover to. The end is that of the most up-to-date log among
-    /// the Raft voters. Returns `None` until all other voters have reported their log ends.
+    /// Returns the term and log end to which this replica must recover, using the most up-to-date log among the Raft
+    /// voters. Returns `None` until all other voters have reported their log ends.
     ///
-    /// Any entries after that end are lost, so call this only if the user has accepted data loss.
+    /// Even that log may lack committed entries, so call this only if the user has accepted data loss.
     pub fn best_copy(&self) -> Option<RecoveryTarget> {
         let lasts = self.reports.values().map(|report| report.last);
         let end = lasts.chain([self.own.last]).max().flatten();
@@ -170,11 +170,11 @@ impl RecoveringReplica {
         })
     }
 
-    /// Returns a new term if this replica must unblock its Raft group by making all members voters, and `None`
-    /// otherwise. Only the replica with the most up-to-date log does so, after all others have reported their logs.
+    /// Decides whether this replica must repair a Raft group in which no member can win an election, for example
+    /// because all logs are empty. The repair makes all members voters. Returns the new term for the repair, or `None`
+    /// if this replica must not do it.
     ///
-    /// A group is blocked if no member can win an election. That happens if all logs are empty, a learner has the
-    /// longest log, or a damaged log lists former voters.
+    /// Only the replica with the most up-to-date log does the repair, after all others have reported their log ends.
     pub fn term_to_force_voters(&self) -> Option<u64> {
         let me = self.own.member.node();
         let is_behind = |(node, report): (&NodeId, &ReplicaReport)| {

@@ -237,8 +237,8 @@ fn read_sync(request: SyncGroupRequest) -> Result<SyncRequest, ResponseError> {
 }
 
 /// Responds to Heartbeat: renews the session of a consumer group member. During a rebalance, responds with
-/// `REBALANCE_IN_PROGRESS` so that the member rejoins. `shard` is the group's coordinator, or the error to respond
-/// with.
+/// `REBALANCE_IN_PROGRESS` so that the member rejoins. `shard` is the result of looking up the group's coordinator; a
+/// failed lookup becomes the response's error code.
 pub async fn heartbeat<L: StateLog>(
     shard: CoordinatorLookup<L>,
     request: HeartbeatRequest,
@@ -270,7 +270,8 @@ async fn try_heartbeat<L: StateLog>(
         .await?
 }
 
-/// Handles LeaveGroup: removes the named members from their group.
+/// Handles LeaveGroup: removes the members that `request` names from their consumer group. `shard` is the group's
+/// coordinator, or the error to respond with.
 pub async fn leave<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,

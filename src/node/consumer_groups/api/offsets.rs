@@ -91,9 +91,9 @@ pub fn is_all_unknown(checked: &[Result<OffsetChange, ResponseError>]) -> bool {
 /// Returns the error code for one partition of an offset commit. `checked` is the result of validating the offset, and
 /// `stored` is the result of writing the commit.
 ///
-/// If both failed, the validation error is returned, with two exceptions. Any write error replaces
-/// `OffsetMetadataTooLarge`, as in Kafka. `NotCoordinator` and `CoordinatorLoadInProgress` are always returned, because
-/// this node may not know the topic yet.
+/// If both failed, the validation error normally wins. The write error wins if it is `NotCoordinator` or
+/// `CoordinatorLoadInProgress`, because the validation may then have used stale metadata. It also wins over
+/// `OffsetMetadataTooLarge`, as in Kafka.
 pub fn commit_code(
     checked: &Result<OffsetChange, ResponseError>,
     stored: Result<(), ResponseError>,

@@ -19,11 +19,11 @@ use crate::node::metadata::MetadataImage;
 /// The first version with the member's id and generation (KIP-447).
 const MEMBERS: i16 = 3;
 
-/// Stores a consumer group's offsets as part of a transaction (TxnOffsetCommit). The response has an error code for
-/// each partition.
+/// Handles TxnOffsetCommit: stores a consumer group's offsets as part of a transaction. `shard` is the result of
+/// looking up the group's coordinator. The response has an error code for each partition.
 ///
-/// `verify` asks the transaction coordinator whether the group's partition of `__consumer_offsets` is part of the
-/// transaction. If it fails, nothing is stored.
+/// `verify` must confirm with the transaction coordinator that the transaction includes the group's partition of
+/// `__consumer_offsets`. If `verify` fails, nothing is stored.
 pub async fn commit<L: StateLog>(
     shard: CoordinatorLookup<L>,
     image: &MetadataImage,

@@ -52,11 +52,11 @@ impl Coordinator {
         push_in_pieces(id, records, WriteCompletion::Removal { request }, effects);
     }
 
-    /// Deletes the committed offsets of the consumer group `id` for the given `(topic, partition)` pairs (OffsetDelete,
-    /// KIP-496). Returns one result per pair. A pair fails if a member subscribes to its topic. The response to
-    /// `request` waits until the deletion is stored.
+    /// Handles OffsetDelete (KIP-496): deletes the offsets that the consumer group `id` has committed for the `(topic,
+    /// partition)` pairs in `offsets`. The client's `request` completes once the deletion is stored.
     ///
-    /// The whole request fails at once if the group is unknown or has members that are not consumers.
+    /// Returns one result per pair, without waiting. A pair fails if a member subscribes to its topic. The whole call
+    /// fails if the group is unknown, or if its members do not use the consumer protocol.
     pub fn delete_offsets(
         &mut self,
         id: &str,
@@ -127,8 +127,9 @@ impl Coordinator {
         }
     }
 
-    /// Returns whether the search for committed offsets of deleted topics can be skipped. It can if the metadata has
-    /// not changed since the last [`Self::purge_topics`]. `applied` is the current index of the metadata log.
+    /// Whether the cluster metadata is unchanged since [`Self::purge_topics`] last removed the committed offsets of
+    /// deleted topics, so that it need not run again. `applied` is the index of the last applied entry of the metadata
+    /// log.
     pub fn is_purged_at(&self, applied: u64) -> bool {
         self.purged_at == Some(applied)
     }

@@ -6,11 +6,9 @@ use crate::node::consumer_groups::records::GroupValue;
 use crate::node::coordinator::ReplayMode;
 
 impl Coordinator {
-    /// Sets or deletes a committed offset of the consumer group `id`, as read from `__consumer_offsets`. A commit
-    /// creates the group if it does not exist.
-    ///
-    /// `mode` says whether the coordinator is still loading or already serves requests. If it serves requests, the
-    /// group's next timeout is also rescheduled.
+    /// Applies a record from `__consumer_offsets` that sets or deletes a committed offset of the consumer group `id`.
+    /// Setting an offset creates the group if it does not exist. `mode` says whether the coordinator is still loading
+    /// or already serves requests.
     pub fn replay_offset(
         &mut self,
         id: &str,

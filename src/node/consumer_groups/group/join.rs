@@ -269,11 +269,12 @@ impl ConsumerGroup {
         joined
     }
 
-    /// Responds to the JoinGroup of a restarted static member (KIP-345). `result` says whether its new member id was
-    /// stored. The response is `joined` on success, and the error otherwise.
+    /// Responds to `request`, the JoinGroup of a restarted static member (KIP-345), if it is still pending. `result`
+    /// says whether the member's new id was stored. Adds the response to `effects`: `joined` on success, and the error
+    /// otherwise.
     ///
-    /// Sends nothing if `request` is no longer pending. If a rebalance has started meanwhile, a successful response
-    /// waits for the end of the join phase.
+    /// If a rebalance has started since the request arrived, `joined` is not sent. The member then gets its response
+    /// from that rebalance.
     pub fn static_rejoined(
         &mut self,
         request: RequestId,

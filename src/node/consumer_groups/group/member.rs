@@ -104,8 +104,8 @@ impl Member {
         matches!(self.waiting, PendingRequest::Join(_))
     }
 
-    /// When the member's session expires. `None` while it waits for a JoinGroup or SyncGroup response. A member that
-    /// joins for the first time expires even while it waits, because its client may be gone.
+    /// When the member's session expires. `None` while an established member waits for a JoinGroup or SyncGroup
+    /// response. A new member always has a deadline, because its client may be gone before the first join completes.
     pub fn deadline(&self) -> Option<Instant> {
         let waits_for_us = self.waiting != PendingRequest::Nothing && !self.is_new;
         (!waits_for_us).then_some(self.expires)

@@ -227,7 +227,7 @@ impl ConsumerGroup {
         self.generation == 0 && self.has_only_metadata()
     }
 
-    /// Whether the group has neither members nor offsets, so that its record can be removed.
+    /// Whether the group has neither members nor offsets, so that it can be deleted from `__consumer_offsets`.
     pub fn has_only_metadata(&self) -> bool {
         self.is_empty() && self.pending.is_empty() && self.offsets.can_drop()
     }

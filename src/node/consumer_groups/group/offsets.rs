@@ -54,8 +54,9 @@ impl GroupOffsets {
         &self.committed
     }
 
-    /// The committed `(topic, partition, offset)` entries, except for partitions with an in-flight write or an open
-    /// transaction. The offset cleanup must skip those partitions, or it could overwrite a newer commit.
+    /// Returns the committed offsets that cleanup may consider for deletion, as `(topic, partition, offset)`. Skips a
+    /// partition if a newer commit is being written or is part of an open transaction, because the deletion could erase
+    /// that commit.
     pub fn settled(&self) -> impl Iterator<Item = (&str, i32, &OffsetValue)> {
         let all = self.committed.iter().flat_map(|(topic, partitions)| {
             let partitions = partitions.iter();
@@ -116,7 +117,8 @@ impl GroupOffsets {
         }
     }
 
-    /// Every `(topic, partition)` with a committed offset, an in-flight write or an open transaction, sorted.
+    /// Returns, sorted, every `(topic, partition)` for which this consumer group has an offset. This includes offsets
+    /// that are still being written or belong to an open transaction.
     pub fn partitions_in_log(&self) -> Vec<(String, i32)> {
         let committed = self.committed.iter().flat_map(|(topic, partitions)| {
             partitions
@@ -131,10 +133,8 @@ impl GroupOffsets {
         all
     }
 
-    /// Whether this consumer group has ever committed or deleted an offset. A finished transaction counts too, even if
-    /// it aborted.
-    ///
-    /// The coordinator keeps a used group until it expires or is deleted, even if the group is empty.
+    /// Whether this consumer group has ever committed or deleted an offset, or taken part in a transaction that has
+    /// ended. The coordinator keeps such a group, even without members, until the group expires or is deleted.
     pub fn was_used(&self) -> bool {
         self.was_used
     }

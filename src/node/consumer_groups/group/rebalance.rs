@@ -60,10 +60,11 @@ impl ConsumerGroup {
         }
     }
 
-    /// Ends the join phase of a rebalance. Call it when the phase's deadline has passed.
+    /// Handles the deadline of a rebalance's join phase, normally by ending the phase. Adds the resulting responses and
+    /// log writes to `effects`.
     ///
-    /// An empty group's first rebalance waits for more members (KIP-134). If any joined during that wait, the deadline
-    /// is extended instead, up to the rebalance timeout.
+    /// If the group was empty before this rebalance and members are still arriving, extends the deadline instead, up to
+    /// the rebalance timeout. This avoids one rebalance per new member (KIP-134).
     pub fn join_phase_expired(&mut self, effects: &mut Effects) {
         let State::Preparing(join_phase) = &self.state else {
             return;

@@ -20,8 +20,8 @@ pub struct StandbyCoordinator<M> {
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
-    /// Creates a coordinator with empty state that serves no requests yet. The caller rebuilds its state by replaying
-    /// this shard's log from the start.
+    /// Creates a coordinator with empty state that serves no requests yet. The caller rebuilds the state by replaying
+    /// the coordinator's log (a partition of `__consumer_offsets` or `__transaction_state`) from the start.
     pub fn standby(&self) -> StandbyCoordinator<M> {
         let offsets = self.log.offsets();
         StandbyCoordinator {

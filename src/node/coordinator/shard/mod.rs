@@ -66,8 +66,8 @@ pub struct CoordinatorShard<M: StateMachine, L> {
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
-    /// Creates a coordinator for `log` that serves no requests until [`CoordinatorShard::run`] is polled. `create`
-    /// builds its empty state. `applied` is notified when the log is loaded and after each append.
+    /// Creates a coordinator that stores its state in `log`. It serves requests only while [`CoordinatorShard::run`] is
+    /// running. `create` builds an empty state. `applied` is notified when the log is loaded and after each append.
     pub fn new(
         log: Arc<L>,
         create: impl Fn() -> M + Send + Sync + 'static,

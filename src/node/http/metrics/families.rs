@@ -96,8 +96,8 @@ fn labeled<const N: usize>(labels: Labels<N>) -> Metric {
     Metric::from_label(pairs.collect())
 }
 
-/// Builds a histogram from the number of values in each bucket. The last count has no bound: it is
-/// for all larger values.
+/// Builds a Prometheus histogram. `bounds` has the buckets' upper bounds. `counts` has the number of values in each
+/// bucket (not cumulative), followed by the number above the last bound. `sum` is the sum of all values.
 pub fn histogram(bounds: &[f64], counts: impl Iterator<Item = u64>, sum: f64) -> Histogram {
     let mut total = 0;
     let mut buckets = Vec::new();

@@ -118,6 +118,7 @@ pub struct Campaign {
 }
 
 impl Campaign {
+    /// Creates this node's election state for a Raft group that has lost its leader. Does not start an election yet.
     pub fn new(now: Instant) -> Self {
         Self {
             log_ends: BTreeMap::new(),
@@ -133,11 +134,11 @@ impl Campaign {
         }
     }
 
-    /// Postpones this node's campaign if another node has started an election in `term`, so that the winner is not
-    /// deposed. `jitter` is a random number between 0 and 1 that lengthens the pause.
+    /// Postpones this node's campaign because another node has started an election in `term`, whose winner should not
+    /// be deposed. `jitter` is a random number from 0 to 1 that lengthens the delay.
     ///
-    /// Does nothing if this node has already campaigned or backed off in `term`. Also ignores terms up to
-    /// `confirmed_term`, whose elections are over.
+    /// Does nothing if this node has already campaigned or postponed in `term` or later. Also ignores terms up to
+    /// `confirmed_term`, the latest term whose election is known to be over.
     pub fn back_off(&mut self, term: u64, confirmed_term: u64, now: Instant, jitter: f64) {
         if term > self.term.max(confirmed_term) {
             self.term = term;
@@ -178,8 +179,10 @@ impl Campaign {
         self.decide_at = Some(pause + POSITION_TIMEOUT);
     }
 
-    /// Postpones the first election after a leader failure until `now + delay`. Does nothing if `view` shows that the
-    /// last leader is unknown or has restarted. Must be called before [`Self::start_exchange`].
+    /// Simulates a slow failover (`election.delay.ms`) by postponing this node's campaign until `now + delay`. Call
+    /// this when the leader is lost, before [`Self::start_exchange`].
+    ///
+    /// Does nothing if `view` shows no failed leader to wait for: the last leader is unknown or has already restarted.
     pub fn delay(&mut self, now: Instant, view: &VoterView<'_>, delay: Duration) {
         if !delay.is_zero()
             && self.decide_at.is_none()
@@ -190,9 +193,7 @@ impl Campaign {
     }
 
     /// Sets the deadline for the other voters to report where their logs end. This node uses their reports to decide
-    /// whether to campaign. Call this when the leader is lost; repeated calls keep the deadline.
-    ///
-    /// A separate timeout applies if `view` shows no previous leader.
+    /// whether to campaign. Call this when the Raft group has no leader; repeated calls keep the first deadline.
     pub fn start_exchange(&mut self, now: Instant, view: &VoterView<'_>) {
         let exchange = match view.leader {
             LastLeader::Unknown => FIRST_EXCHANGE,
@@ -210,11 +211,10 @@ impl Campaign {
             .collect()
     }
 
-    /// Whether the caller may discard this election state, if it sees no need for an election. True once
-    /// [`Self::start_exchange`] has been called, or the state is 150 ms old.
+    /// Whether this campaign may be discarded when no election seems necessary. True once this node has begun to
+    /// exchange log positions ([`Self::start_exchange`]), or after 150 ms.
     ///
-    /// A newer state is kept because other voters may send their log positions before this node notices that the leader
-    /// is gone.
+    /// Until then, the campaign keeps the log positions of voters that noticed a leader failure before this node did.
     pub fn is_over(&self, now: Instant) -> bool {
         self.decide_at.is_some() || now >= self.since + RETRY
     }
@@ -224,11 +224,11 @@ impl Campaign {
         self.log_ends.insert(from, end);
     }
 
-    /// Decides when this node starts a Raft election, by comparing its last log position `end` with those of the
-    /// reachable voters. Does nothing until they have all sent theirs, or the wait has timed out.
+    /// Schedules this node's Raft campaign, once all reachable voters have reported where their logs end or the wait
+    /// for them has timed out. `end` is where this node's log ends; `None` if it is empty.
     ///
-    /// If one of them has a longer log, a campaign would only raise the term. This node then compares again after a
-    /// delay, which is lengthened by the fraction `jitter`.
+    /// If a reachable voter has a longer log, a campaign would only raise the term. This node then compares the logs
+    /// again after `RETRY * (1 + jitter)`.
     pub fn decide(
         &mut self,
         now: Instant,

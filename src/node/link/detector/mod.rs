@@ -148,7 +148,8 @@ enum Liveness {
 }
 
 impl Detector {
-    /// All peers start as up. Their ping timeouts start at `now`.
+    /// Creates the failure detector of the node `me`. All `peers` initially count as up, and their ping timeouts start
+    /// at `now`.
     pub fn new(me: NodeId, peers: impl IntoIterator<Item = NodeId>, now: Instant) -> Self {
         let peers = peers.into_iter().map(|id| (id, Peer::new(now))).collect();
         Self {
@@ -219,8 +220,9 @@ impl Detector {
         effects
     }
 
-    /// Handles a timer tick: marks peers as down whose pings have timed out. A late tick first extends their timeouts.
-    /// Returns what the caller must do next, and when to call again.
+    /// Handles a timer tick: marks a peer as down if its pings have timed out. If the tick is late, first extends the
+    /// timeouts, so that a stall of this node does not count against its peers. Returns what the caller must do next,
+    /// and when to call again.
     pub fn wake(&mut self, now: Instant) -> TimerEffects {
         let late = now.saturating_duration_since(self.next_wake);
         self.lateness.add(now, late);

@@ -54,6 +54,8 @@ pub struct Compaction {
 }
 
 impl Compaction {
+    /// Creates the log compaction state for this node's replica of the partition `group`. `producers` is that
+    /// partition's producer and transaction state. Compaction passes run on `thread`.
     pub fn new(
         group: Arc<RaftGroup>,
         producers: SharedProducers,
@@ -72,10 +74,11 @@ impl Compaction {
         }
     }
 
-    /// Drives log compaction; call it every second. Starts a compaction pass if one is due. Otherwise a leader may
-    /// propose, through Raft, the offset up to which to compact next.
+    /// Drives log compaction; call it every second. The leader proposes through Raft up to which offset to compact, and
+    /// each replica then compacts its own log.
     ///
-    /// `term` is `Some` while this replica leads and accepts appends. `stable` is the last stable offset.
+    /// `term` is the Raft term in which this replica leads and accepts appends, or else `None`. `stable` is the last
+    /// stable offset.
     pub fn tick(&mut self, configs: &TopicConfigs<'_>, term: Option<u64>, stable: i64) {
         self.release_entries();
         if self.is_running() {
@@ -94,7 +97,8 @@ impl Compaction {
         }
     }
 
-    /// Whether a compaction pass is queued or running. Schedules a retry if the last one has failed.
+    /// Polls the current compaction pass, and returns whether it is still queued or running. If the pass has failed,
+    /// schedules a retry.
     pub fn is_running(&mut self) -> bool {
         match self.running.as_ref().map(|job| job.result()) {
             None => return false,

@@ -34,6 +34,8 @@ impl JobState {
 }
 
 impl CompactionJob {
+    /// Creates a job that compacts a partition's `log` once. `producers` is the partition's producer and transaction
+    /// state, and `segment_bytes` is the target size of a compacted segment.
     pub fn new(log: GroupLog, producers: SharedProducers, segment_bytes: u64) -> Self {
         Self {
             log,

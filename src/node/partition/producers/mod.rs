@@ -42,8 +42,8 @@ pub struct BatchKey {
 }
 
 impl BatchKey {
-    /// The producer id, epoch and sequence range of a batch. `None` if the producer is not idempotent, and for batches
-    /// of coordinators, which have no sequence numbers.
+    /// Extracts the producer id, epoch and sequence range from a batch header. Returns `None` if the batch has no
+    /// producer id or no sequence numbers.
     pub fn of(header: &BatchHeader) -> Option<Self> {
         (header.is_idempotent() && header.base_sequence >= 0).then(|| Self {
             producer: header.producer_id,
@@ -131,13 +131,12 @@ impl Default for ProducerTable {
 }
 
 impl ProducerTable {
-    /// Checks by sequence number whether an idempotent producer's batch `key` is new or a duplicate (KIP-98). Fails if
-    /// the producer epoch is stale or the sequence number is out of order.
+    /// Checks by sequence number whether the batch that `key` identifies is new or a duplicate (KIP-98). `in_flight`
+    /// lists the batches that are proposed to Raft but not applied yet, oldest first.
     ///
-    /// `in_flight` lists the batches that are proposed but not applied yet, oldest first.
-    ///
-    /// An unknown producer must normally start at sequence 0. Producer ids below `forgotten` are exempt, because their
-    /// earlier records may have been deleted (KIP-360).
+    /// Fails if the producer epoch is stale or the sequence number is out of order. An unknown producer must start at
+    /// sequence 0, unless the partition may have dropped its earlier state (KIP-360). That is assumed for all producer
+    /// ids below `forgotten`.
     pub fn check<'a>(
         &self,
         key: &BatchKey,
@@ -187,11 +186,11 @@ impl ProducerTable {
         })
     }
 
-    /// Whether this partition may have lost batches that the producer sent before the batch `key`. That would explain a
-    /// gap in its sequence numbers. `loss` is the first offset that the partition lost.
+    /// Whether data loss on this partition could explain a gap in sequence numbers before the batch `key`. `loss` is
+    /// the first offset that the partition lost.
     ///
-    /// True if the producer's last known batch starts before `loss`, and the producer has not already advanced past
-    /// `key`.
+    /// True if the producer's last stored batch starts before `loss`, unless that batch already reaches the last
+    /// sequence number of `key` in the same producer epoch.
     pub fn may_have_lost_batches(&self, key: &BatchKey, loss: i64) -> bool {
         self.by_id.get(&key.producer).is_some_and(|known| {
             let last = known.batches.back();
@@ -209,10 +208,10 @@ impl ProducerTable {
             && self.by_id.values().any(would_change)
     }
 
-    /// Sets the table's clock to `now_ms`, and removes the producers that have been idle for too long. A producer's
-    /// idle time starts at the first call after its last batch.
+    /// Sets the table's clock to `now_ms` (Unix time), and removes expired producers. A producer expires if it has no
+    /// open transaction and has been idle for longer than [`PRODUCER_ID_EXPIRATION`].
     ///
-    /// `now_ms` is a time that the leader wrote to the log, so all replicas remove the same producers.
+    /// `now_ms` must be a timestamp from the replicated log, so that all replicas remove the same producers.
     pub fn set_time(&mut self, now_ms: i64) {
         self.time = now_ms;
         for producer in self.by_id.values_mut() {
@@ -308,11 +307,8 @@ impl ProducerTable {
         self.transactions.encode(out);
     }
 
-    /// Appends to `out` the time at which each producer became idle, as one `i64` per producer. These times decide when
-    /// producers expire.
-    ///
-    /// Tables saved by older versions lack them. Producers loaded from such a table count as idle from the next
-    /// [`Self::set_time`].
+    /// Appends to `out` the time at which each producer became idle, as one `i64` of Unix milliseconds per producer.
+    /// These times decide when producers expire.
     pub fn encode_idle_times(&self, out: &mut BytesMut) {
         for producer in self.by_id.values() {
             out.put_i64(producer.idle_since);

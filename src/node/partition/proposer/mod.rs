@@ -130,11 +130,11 @@ impl Proposer {
         }
     }
 
-    /// Waits for the proposer's next event: a proposed Raft entry has committed or failed, or a producer's batch has
-    /// arrived. Returns `None` once the queue of batches is closed.
+    /// Waits until a proposed Raft entry commits or fails, or a producer's batch arrives. Returns `None` once the queue
+    /// of batches is closed.
     ///
-    /// `permission` is `Some` if this replica may append. Batches then stay queued while too many writes are pending.
-    /// With `None`, they are returned at once, so that they can be rejected.
+    /// If this replica may append (`permission` is `Some`), batches stay queued while too many writes are pending. If
+    /// it may not append, batches are returned at once, so that the caller can reject them.
     pub async fn next(&mut self, permission: Option<AppendPermission>) -> Option<ProposerEvent> {
         let few = self.commits.len() < MAX_IN_FLIGHT || planted_bugs::takes_without_bound();
         let has_capacity = permission.is_none() || (few && !self.draining);

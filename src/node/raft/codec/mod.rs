@@ -24,7 +24,7 @@ const MESSAGE_BYTES: usize = 128;
 /// Buffer size per entry, without the entry's data.
 const ENTRY_BYTES: usize = 64;
 
-/// Encodes a request, prefixed with the member id of its recipient.
+/// Encodes a Raft request, prefixed with `to`, the id of the replica that should receive it.
 pub fn encode_for(to: MemberId, request: &impl Serialize) -> Bytes {
     encode_with_data(to, request, &[])
 }
@@ -87,7 +87,8 @@ pub fn malformed(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// Encodes an AppendEntries request for the member `to`. The data of the entries follows the message.
+/// Encodes an AppendEntries request for the Raft member `to`. The result holds the request's fields, followed by the
+/// raw payloads of its entries.
 pub fn encode_append(to: MemberId, request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
     let entries = request.entries.iter();
     let data = entries.filter_map(|entry| match &entry.payload {

@@ -51,12 +51,11 @@ impl RaftGroup {
         }
     }
 
-    /// Gives up leadership after a failed transfer to the node `to`, so that the voters elect a leader in the next
-    /// term. Does nothing if this node is not the leader. A failure is only logged.
+    /// Gives up leadership, so that the voters elect a leader in the next term. Call this when a leadership transfer to
+    /// the node `to` has failed, because openraft then accepts no more entries in the current term.
     ///
-    /// After a failed transfer, openraft accepts no more entries in the current term, and a leader cannot campaign.
-    /// This node therefore ends the term by voting for `to` in the next one. If `to` then campaigns, its log is still
-    /// checked as usual.
+    /// Ends the term by voting for `to` in the next one. This is safe, because `to` still needs an up-to-date log to
+    /// win. Does nothing if this node is not the leader. An error from openraft is only logged.
     pub async fn step_down(&self, to: NodeId) {
         let status = self.status();
         if !status.leads {

@@ -212,7 +212,7 @@ impl RaftGroup {
         *self.nodes.write().expect("no holder panics") = Arc::new(nodes);
     }
 
-    /// The replicas that clients see, with the preferred leader first.
+    /// The nodes that are reported to Kafka clients as this Raft group's replicas, with the preferred leader first.
     pub fn replicas(&self) -> Vec<NodeId> {
         self.nodes().replicas.clone()
     }
@@ -225,8 +225,7 @@ impl RaftGroup {
         *self.status.borrow()
     }
 
-    /// The Raft term that this replica had on disk when the process started. The node treats elections up to this term
-    /// as finished.
+    /// The Raft term that this replica had on disk when the process started.
     pub fn first_term(&self) -> u64 {
         self.first_term
     }
@@ -386,10 +385,11 @@ impl RaftGroup {
         }
     }
 
-    /// Asks openraft to remove the log entries up to `upto`, which must be the last entry of a closed segment.
+    /// Asks openraft to remove the log entries up to and including `upto`, which must be the last entry of a closed
+    /// segment.
     ///
-    /// First waits for a snapshot at `upto`, which openraft requires. The snapshot reuses the state that was saved when
-    /// the segment was closed. If the wait times out, nothing is removed and no error is reported.
+    /// openraft removes only entries that a snapshot covers, so this first triggers a snapshot at `upto`. If the
+    /// snapshot takes longer than `RPC_TIMEOUT`, returns without removing anything.
     pub async fn purge(&self, upto: LogPosition) {
         *self.next_snapshot.lock().expect("no holder panics") = Some(upto);
         drop(self.raft.trigger().snapshot().await);
@@ -401,7 +401,7 @@ impl RaftGroup {
         }
     }
 
-    /// Runs `task` in the background, as one of the node's tracked tasks.
+    /// Spawns `task` in the background on the node's `TaskTracker`.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(task);
     }

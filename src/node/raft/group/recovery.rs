@@ -44,7 +44,9 @@ impl RecoveryState {
         matches!(self, Self::Empty | Self::Damaged)
     }
 
-    /// Whether the replica may vote for a candidate whose log ends at `last`.
+    /// Whether a replica in this recovery state may vote for a candidate whose log ends at `last` (`None` for an empty
+    /// log). A replica that may have lost entries votes only if it knows how far its log could have reached, and the
+    /// candidate's log reaches that far.
     pub fn allows_vote(self, last: Option<LogPosition>) -> bool {
         match self {
             Self::Complete => true,
@@ -78,8 +80,8 @@ impl RaftGroup {
         self.log.state().last.is_some() && self.recovery() == RecoveryState::Complete && is_voter()
     }
 
-    /// Whether this replica may vote for a candidate of `term` whose log ends at `last`. Returns false if this replica
-    /// may have lost entries that the candidate lacks.
+    /// Whether this replica may vote for a candidate of `term` whose log ends at `last` (`None` for an empty log).
+    /// Returns false if this replica may have lost entries that the candidate lacks.
     pub fn may_vote_for(&self, term: u64, last: Option<LogPosition>) -> bool {
         match self.recovery() {
             RecoveryState::Empty => {
@@ -96,12 +98,13 @@ impl RaftGroup {
         }
     }
 
-    /// Lets this replica rejoin its Raft group after a possible loss of data. Fails if the replica is shutting down or
-    /// cannot store `term` or `end`.
+    /// Lets this replica rejoin its Raft group after a possible loss of data.
     ///
     /// `term` is the highest term that another voter has reported. This replica grants no more votes in that term,
     /// because it may have voted before the loss. `end` is the furthest position that its log may have reached before
     /// the loss; `None` if nothing was lost.
+    ///
+    /// Fails if the replica is shutting down or cannot store these values.
     pub async fn recover(&self, term: u64, end: Option<LogPosition>) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;

@@ -124,8 +124,8 @@ impl AggregationRequest {
         truncated.map_err(|error| failed(&error))
     }
 
-    /// Merges the aggregation results of one index segment, `split`, into the running total `all`. Fails if they exceed
-    /// a limit or cannot be merged.
+    /// Merges the aggregation results that `split` has collected from one part of the search index into the running
+    /// total `all`, which starts as `None`. Fails if the results are too large or cannot be merged.
     pub fn join(
         &self,
         all: &mut Option<IntermediateAggregationResults>,
@@ -166,10 +166,10 @@ impl AggregationRequest {
     }
 }
 
-/// Merges partial results of a search's aggregations into one. Returns `None` if `parts` is empty. `requested` is the
+/// Merges the partial aggregation results `parts` of a search into one; `None` if `parts` is empty. `requested` is the
 /// request's `aggs` JSON. `at` selects how many buckets a `terms` aggregation keeps.
 ///
-/// Fails if `requested` cannot be parsed, a part cannot be decoded, or a memory or bucket limit is exceeded.
+/// Fails if `requested` or a part is malformed, or if the result needs too much memory or too many buckets.
 pub fn joined(
     parts: Vec<SerializedAggregations>,
     requested: &Value,

@@ -37,7 +37,7 @@ impl TopHits {
         }
     }
 
-    /// Adds the scorer's current document if it can be among the best hits.
+    /// Keeps the document `doc` if it may rank among the best hits. `scorer` must be positioned at `doc`.
     pub fn offer(&mut self, doc: DocId, scorer: &mut dyn Scorer) {
         if self.top == 0 {
             return;

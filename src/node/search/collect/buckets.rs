@@ -34,8 +34,9 @@ const STEP: usize = size_of::<IntermediateHistogramBucketEntry>();
 /// Maximum bytes of the sketch (approximate counter) of a `cardinality` aggregation.
 const SKETCH: usize = 2 << 10;
 
-/// Returns a copy of the aggregation request `asked` with higher bucket limits, so that merged `terms` counts are more
-/// accurate. `room` is the memory for all buckets in bytes, and is divided among the aggregations.
+/// Returns a copy of the aggregation request `asked` in which `terms` aggregations keep more buckets per index segment.
+/// That makes the counts more accurate when the segments' results are merged. `room` is the memory budget for all
+/// buckets, in bytes.
 pub fn widened(asked: &Value, room: usize) -> Value {
     let Value::Object(named) = asked else {
         return asked.clone();

@@ -41,8 +41,9 @@ pub struct SearchScope<'a> {
     pub log_start: i64,
 }
 
-/// Searches one partition and returns its hits and aggregations. `scope` lists the parts (splits) of its index. Fails
-/// if the query cannot be compiled or exceeds a limit, a split cannot be read, or the deadline `until` passes.
+/// Searches the index of the partition in `scope`, and returns the hits and aggregations. Fails if the query is invalid
+/// or too large (for example, it requests more than `MAX_HITS` hits), the index cannot be read, or the deadline `until`
+/// passes.
 pub fn search_splits(
     scope: &SearchScope<'_>,
     query: &SearchQuery,

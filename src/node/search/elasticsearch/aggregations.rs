@@ -44,6 +44,8 @@ struct Bucket<'a> {
 }
 
 impl<'a> AggregationBody<'a> {
+    /// Creates the `aggregations` part of a search response. `requested` is the JSON definition of the requested
+    /// aggregations, `kinds` has the types of their fields, and `results` has their computed values.
     pub fn new(
         requested: &'a Value,
         kinds: &'a FieldTypes,

@@ -32,8 +32,9 @@ pub struct RecordsQuery {
     before: String,
 }
 
-/// Responds with the last 50 `records` within the limits, newest first, and with the offset `ranges` of the partitions.
-/// The status is 404 for an unknown topic, and 503 while a partition has no leader.
+/// Serves the browser page's record list: the topic's last 50 records between the offsets in `query`, newest first. The
+/// response also has each partition's offset range. Its HTTP status is 404 for an unknown topic, and 503 while a
+/// partition has no leader.
 pub async fn records(State(api): State<SearchApi>, Query(query): Query<RecordsQuery>) -> Response {
     respond(async {
 let admin = connect(&api).await?;

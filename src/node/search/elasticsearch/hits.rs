@@ -20,7 +20,8 @@ pub struct Failures {
 }
 
 impl Failures {
-    /// Adds failures, given as (shard index, failure). Each replaces an earlier failure of the same shard.
+    /// Records the partitions on which a search failed. Each failure comes with the partition's index in the list of
+    /// searched partitions, and replaces any earlier failure of that partition.
     pub fn extend(&mut self, failures: impl IntoIterator<Item = (usize, ShardFailure)>) {
         self.by_shard.extend(failures);
     }
@@ -42,8 +43,8 @@ impl Failures {
         invalid.map_or(Ok(()), Err)
     }
 
-    /// Returns an error if no partition answered, or if some did not and `partial` results are not
-    /// allowed.
+    /// Checks whether a search may return results despite these failures. `shards` lists the searched partitions. Fails
+    /// if all of them failed, or if some failed and `partial` (allow partial results) is false.
     pub fn check(&self, shards: &[Shard], partial: bool) -> Result<(), ErrorResponse> {
         let failed = self.by_shard.len();
         let Some((shard, failure)) = self.by_shard.first_key_value() else {
@@ -68,8 +69,8 @@ impl Failures {
         failures.any(|failure| matches!(failure, ShardFailure::Refused(_, SearchError::TimedOut)))
     }
 
-    /// Builds the `_shards` object of an Elasticsearch response: how many of `shards` succeeded, and which failed and
-    /// why.
+    /// Builds the `_shards` object of an Elasticsearch response. It says how many of the searched partitions (`shards`)
+    /// succeeded, and which failed and why.
     pub fn shards(&self, shards: &[Shard]) -> Value {
         let failed = self.by_shard.len();
         let mut summary = json!({
@@ -120,8 +121,11 @@ pub struct HitBody {
     pub source: Option<Box<RawValue>>,
 }
 
-/// Builds the `hits` object of a search response from the hits in `page`. `documents` has their contents, by shard
-/// index and offset; a hit without a document is left out. `found` has each shard's results, for the total count.
+/// Builds the `hits` object of the response to a search `request`. `page` holds the hits to return, and `shards` the
+/// searched partitions. Each `usize` is an index into `shards`.
+///
+/// `documents` has the hits' records by partition and offset. A hit is left out if its record is missing, for example
+/// because retention deleted it. `found` has each partition's matches, for the total count.
 pub fn hits(
     shards: &[Shard],
     page: Vec<ShardHit>,
@@ -163,7 +167,8 @@ fn total(found: &[(usize, PartitionHits)], request: &SearchRequest) -> Option<Va
     })
 }
 
-/// Builds the hit for one record: its metadata, such as `_id`, and the requested part of its value as `_source`.
+/// Builds the Elasticsearch hit for the record `document` from the partition `shard`. The hit has metadata such as
+/// `_id`, and in `_source` the fields of the record's value that `request` selects.
 pub fn body(shard: &Shard, document: Document, request: &SearchRequest) -> HitBody {
     let mut metadata = json!({
         "_index": shard.topic.name,

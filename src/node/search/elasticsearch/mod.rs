@@ -54,6 +54,8 @@ pub struct SearchApi {
 }
 
 impl SearchApi {
+    /// Creates the Elasticsearch-compatible HTTP API. `search` runs the queries, and `node` provides the status of this
+    /// node and its cluster.
     pub fn new(search: Search, node: http::StatusSources) -> Self {
         Self { search, node }
     }

@@ -94,7 +94,8 @@ pub async fn cluster(api: &SearchApi, request: &ApiRequest) -> Reply {
     })))
 }
 
-/// Lets the page of another node of this cluster read `response` (CORS), so that a page outlives its node.
+/// Adds a CORS header to `response` if the request comes from a browser page that a node of this cluster served. This
+/// lets the page switch to another node when its own node goes down.
 pub async fn allow_other_nodes(
     State(api): State<SearchApi>,
     headers: HeaderMap,

@@ -29,8 +29,9 @@ const FETCH_TIME: Duration = Duration::from_secs(2);
 /// Maximum time that a finished search waits for a thread that writes the response as JSON.
 const WRITE_TIME: Duration = Duration::from_secs(10);
 
-/// `GET|POST /{topics}/_search`: searches the topics and returns the results as JSON. Fails if the request cannot be
-/// parsed, a topic cannot be searched, the node is overloaded, or too many partitions fail (see [`run`]).
+/// `GET|POST /{topics}/_search`: searches the topics and returns the results as JSON. Fails if the request is invalid,
+/// a topic cannot be searched, the node is overloaded, or all partitions fail. If the request forbids partial results,
+/// one failed partition fails the search.
 pub async fn search(api: &SearchApi, request: &ApiRequest) -> Reply {
     let params = search_params(request.line())?;
     let search = search_request(&request.json()?, &params, now_ms())?;
@@ -70,9 +71,11 @@ struct SearchBody<'a> {
     status: Option<u16>,
 }
 
-/// Runs a search and returns the response as JSON. First waits for a permit, because the number of searches in memory
-/// is limited. Fails on an invalid topic or query, if no permit is free before `until`, or if all partitions fail. If
-/// the request forbids partial results, one failed partition fails the search.
+/// Runs a search and returns the response as JSON. To limit memory use, it first waits if too many searches are
+/// running.
+///
+/// Fails if that wait lasts past the deadline `until`, a topic or the query is invalid, or no partition can be
+/// searched. If `request` forbids partial results, fails if any partition cannot be searched.
 pub async fn run(
     api: &SearchApi,
     target: SearchTarget<'_>,

@@ -208,7 +208,7 @@ impl NodeResponse {
     /// Encodes this search response for the requesting node. A response over 4 MiB is replaced by an error response,
     /// because it would block the connection.
     ///
-    /// Large responses are encoded in the thread pool of `search`. Fails if no thread is free before `until`.
+    /// Fails if the encoding has to wait for a thread of `search` beyond the deadline `until`.
     pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, PeerError> {
         let mut responses = self.responses.iter().flatten();
         let is_small = responses.all(|response| match response {

@@ -127,11 +127,12 @@ impl Search {
         })
     }
 
-    /// Fetches the documents for one page of search hits. `wanted` says which documents to get from each partition,
-    /// keyed by its index in `shards`. Partitions that fail or miss the deadline `until` are listed in the result.
+    /// Fetches the documents for one page of search hits. `shards` lists the searched partitions, and `wanted` maps an
+    /// index in that list to the documents to fetch there. The result also lists the partitions that failed or missed
+    /// the deadline `until`.
     ///
-    /// Fails with `TooMuch` if the documents exceed the size limit of a page ([`PAGE_BYTES`]) or of one partition's
-    /// response.
+    /// Fails with `TooMuch` if the documents together exceed [`PAGE_BYTES`], or a partition's documents do not fit into
+    /// one response.
     pub async fn fetch_page(
         &self,
         shards: &[Shard],
@@ -365,8 +366,9 @@ fn add_to_page(bytes: &mut usize, documents: &[Document]) -> Result<(), SearchEr
 }
 
 impl Search {
-    /// Searches this node's partitions for another node, and returns the encoded results. `payload` is the encoded
-    /// request. Fails if it cannot be decoded, or the response cannot be encoded in time.
+    /// Handles a search request from another node: decodes `payload`, searches the requested local partitions, and
+    /// returns the encoded results. Fails if `payload` is malformed, or the results cannot be encoded within
+    /// [`WRITE_TIMEOUT`].
     pub async fn answer(self, payload: Bytes) -> Result<Bytes, PeerError> {
         let request: NodeRequest = link::decode(&payload)?;
         let response = request.run(&self).await;

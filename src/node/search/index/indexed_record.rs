@@ -90,7 +90,8 @@ pub fn parse_object(text: &str) -> Option<Map<String, Json>> {
     is_one.then(|| serde_json::from_str(text).ok()).flatten()
 }
 
-/// Converts a record to an index document. Adds the JSON paths of its value, with their types, to `kinds`.
+/// Converts a Kafka record to a document for the search index. If the record's value is a JSON object, also adds the
+/// path and type of its fields to `kinds`.
 pub fn full(partition: u32, record: &Record, kinds: &mut FieldTypes) -> IndexedRecord {
     let mut fields = place(partition, record);
     if let Some(key) = record.key.as_deref().and_then(text) {

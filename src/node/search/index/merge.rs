@@ -14,14 +14,15 @@ use super::split_set::create_build_dir;
 use super::{IndexError, build};
 use crate::model::GroupId;
 
-/// Merges adjacent index splits into one in memory. Fails if tantivy cannot read or merge them.
+/// Merges `run`, a list of adjacent parts of the search index, into one part that is kept in memory. Fails if the
+/// search library tantivy cannot read or merge them.
 pub fn in_memory(run: &[Arc<Split>]) -> Result<Split, IndexError> {
     let index = merged(run, RamDirectory::create())?;
     Ok(Split::new_in_memory(index, content(run))?)
 }
 
-/// Merges adjacent splits (parts of a partition's search index) into one new split in the directory `home`. Fails if a
-/// split cannot be read or written.
+/// Merges the adjacent splits in `run` into one new split in the directory `home`. A split is a part of a partition's
+/// search index, and `group` identifies that partition. Fails if a split cannot be read or written.
 pub fn to_disk(run: &[Arc<Split>], group: GroupId, home: &Path) -> Result<Split, IndexError> {
     let build_dir = create_build_dir(home, "join")?;
     drop(merged(run, SplitDirectory::open(&build_dir))?);

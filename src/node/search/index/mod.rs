@@ -156,18 +156,18 @@ impl PartitionIndex {
         self.split_set().missing(self.log.log_start()..below).start
     }
 
-    /// Returns how many offsets before `below` still have to be indexed, or 0 if none. If the search index has several
-    /// gaps, counts only the first.
+    /// Returns the length of the first range of offsets that the search index lacks, between the log start and the
+    /// offset `below` (exclusive). Returns 0 if all these offsets are indexed.
     pub fn missing(&self, below: i64) -> u64 {
         let missing = self.split_set().missing(self.log.log_start()..below);
         u64::try_from(missing.end - missing.start).unwrap_or(0)
     }
 
-    /// Loads the search index from disk on the first call, and again after a search has had a read error. `guard` is
-    /// the indexing lock.
+    /// Makes the search index ready for use: loads it from disk if needed, and deletes the parts that lie before the
+    /// log start offset. `guard` is the indexing lock.
     ///
-    /// The index is stored in parts called splits. Loading discards a split that is unreadable, does not match the log,
-    /// or has offsets at or after `below`. Every call also deletes the splits before the log start offset.
+    /// The index is loaded on the first call, and again after a search has failed to read it. Loading keeps only the
+    /// parts that are readable, match the log, and have only offsets less than `below`.
     pub fn prepare(&self, guard: &mut IndexingGuard, below: i64) {
         if self.is_suspect.swap(false, Ordering::Relaxed) {
             tracing::error!(group = %self.group, "a search could not read a split; checking all splits");
@@ -185,11 +185,10 @@ impl PartitionIndex {
         discard(&expired);
     }
 
-    /// Adds the next records before the offset `below` to the search index. They form a new split (a part of the
-    /// index), which is built on disk for a large backlog and otherwise in memory. If all records are indexed, updates
-    /// one split that log compaction has made stale.
+    /// Does one step of indexing: adds some of the unindexed records with offsets less than `below` to the search
+    /// index. If there are none, updates one part of the index that log compaction has made stale.
     ///
-    /// Returns `false` if there was nothing to do. Fails if the log cannot be read or the split cannot be built.
+    /// Returns `false` if there was nothing to do. Fails if the log cannot be read or the index cannot be written.
     pub fn advance(&self, guard: &mut IndexingGuard, below: i64) -> Result<bool, IndexError> {
         self.prepare(guard, below);
         let missing = self.split_set().missing(self.log.log_start()..below);
@@ -281,8 +280,8 @@ impl PartitionIndex {
         Ok(Split::seal((&build_dir, &self.home), self.group, content)?)
     }
 
-    /// Indexes the newest records before offset `below`, so that a search can find them. Stops at the deadline `until`,
-    /// or at the first error, which is logged.
+    /// Prepares for a search by indexing the records before offset `below` that are not indexed yet. Stops at the
+    /// deadline `until`, or at the first error, which is logged. `guard` is the indexing lock.
     ///
     /// A backlog of 20,000 or more records is left to background indexing, because the search would wait too long.
     pub fn catch_up(&self, guard: &mut IndexingGuard, below: i64, until: Instant) {
@@ -300,8 +299,8 @@ impl PartitionIndex {
         }
     }
 
-    /// Merges several splits (parts of the search index) into one larger split. Returns `false` if no merge is due.
-    /// Fails if a split cannot be read or written.
+    /// Merges several parts of the search index into a larger one. Returns `false` if no merge is needed. Fails if a
+    /// part cannot be read or written.
     pub fn tidy(&self) -> Result<bool, IndexError> {
         let Some((run, storage)) = self.split_set().next_merge() else {
             return Ok(false);
@@ -309,8 +308,8 @@ impl PartitionIndex {
         self.merge(&run, storage)
     }
 
-    /// Moves index splits from memory to disk, to free memory. Returns `false` if no split is in memory.
-    /// Fails if a split cannot be read or written.
+    /// Frees memory by moving in-memory parts of the search index to disk. Returns `false` if no part is in memory.
+    /// Fails if a part cannot be read or written.
     pub fn move_to_disk(&self) -> Result<bool, IndexError> {
         let Some(run) = self.split_set().in_memory_run() else {
             return Ok(false);

@@ -58,7 +58,8 @@ impl SplitMeta {
         }
     }
 
-    /// Describes the index split that results from merging this split with the next one.
+    /// Returns the metadata of the split (a part of the search index) that results from merging this split with `next`.
+    /// Panics unless `next` starts at the offset where this split ends.
     pub fn followed_by(mut self, next: &Self) -> Self {
         assert_eq!(self.end, next.first, "merged splits must have no gap");
         add_field_types(&mut self.kinds, &next.kinds);
@@ -113,8 +114,8 @@ pub enum SplitError {
 }
 
 impl Split {
-    /// Creates a split (one piece of a partition's search index) from an in-memory tantivy index. Fails if tantivy
-    /// cannot open the index or measure its size.
+    /// Creates a split (one piece of a partition's search index) from an in-memory tantivy index. `content` describes
+    /// which of the partition's records it covers. Fails if tantivy cannot open the index or measure its size.
     pub fn new_in_memory(index: Index, content: SplitMeta) -> tantivy::Result<Self> {
         let mut split = Self::over(index, content, None, 0)?;
         split.bytes = split.searcher.space_usage()?.total().get_bytes();
@@ -190,7 +191,8 @@ impl Split {
         })
     }
 
-    /// Hides all records from searches. Tests use this to check that they detect lost records.
+    /// Hides all records in this part of the search index from searches. A planted bug uses this to simulate lost index
+    /// data.
     pub fn emptied(mut self) -> Self {
         self.content.records = 0;
         self
@@ -206,7 +208,7 @@ impl Split {
         self.bytes
     }
 
-    /// Whether the index split is on disk.
+    /// Whether this split (a part of a partition's search index) is stored on disk rather than in memory.
     pub fn is_sealed(&self) -> bool {
         self.home.is_some()
     }
@@ -223,8 +225,8 @@ impl Split {
         (self.content.records > 0).then_some((&self.searcher, segment))
     }
 
-    /// Whether this part of the search index may have values of `field` to sort by. Always true unless `field` is a
-    /// JSON path or a record header.
+    /// Whether this part of the search index may have values of `field` to sort by. JSON paths and record headers are
+    /// looked up. Built-in fields, such as the timestamp, always count as present.
     pub fn has_field(&self, field: &Field) -> bool {
         match field {
             Field::Path(path) | Field::Keyword(path) => self.content.kinds.contains_key(path),

@@ -36,7 +36,8 @@ impl SplitSet {
         &self.splits
     }
 
-    /// Adds index splits, keeping the set in offset order. Panics if any splits overlap.
+    /// Adds splits (parts of a partition's search index), keeping the set in offset order. Panics if the offset ranges
+    /// of two splits overlap.
     pub fn put(&mut self, more: Vec<Arc<Split>>) {
         self.splits.extend(more);
         self.splits.sort_by_key(|split| split.content().first);
@@ -75,9 +76,6 @@ impl SplitSet {
 
     /// Chooses which adjacent splits (parts of the search index) to merge next, and whether the result goes to memory
     /// or disk. Returns `None` if no merge is due.
-    ///
-    /// In-memory splits have priority. They are merged to disk once they hold 20,000 records (`YOUNG`) or are no longer
-    /// the newest. Otherwise, eight (`FACTOR`) splits of similar size are merged.
     pub fn next_merge(&self) -> Option<(Vec<Arc<Split>>, SplitStorage)> {
         let end = self.splits.last()?.content().end;
         let is_due = |run: &&[Arc<Split>]| {
@@ -118,10 +116,11 @@ impl SplitSet {
             .chunk_by(move |a, b| a.content().end == b.content().first && alike(a, b))
     }
 
-    /// Replaces merged splits (parts of the search index): `run` holds the inputs of the merge, and `with` is its
-    /// result. Returns the splits that the caller should delete, normally those in `run`.
+    /// Completes a merge of splits (parts of the search index): replaces the inputs `run` with the result `with`.
+    /// Returns the inputs, for the caller to delete.
     ///
-    /// If an input was removed during the merge, changes nothing and returns `with`.
+    /// If an input is no longer in this set, the merge is out of date. The set then stays unchanged, and `with` is
+    /// returned for deletion instead.
     pub fn replace(&mut self, run: &[Arc<Split>], with: Arc<Split>) -> Vec<Arc<Split>> {
         let is_one = |split: &Arc<Split>| run.iter().any(|old| Arc::ptr_eq(old, split));
         let present = self.splits.iter().filter(|split| is_one(split)).count();
@@ -142,8 +141,8 @@ fn size(split: &Arc<Split>) -> Option<(bool, u32)> {
     (records < LARGE).then_some((split.is_sealed(), if split.is_sealed() { 0 } else { size }))
 }
 
-/// Creates an empty directory under `home` for building a split (an immutable part of a search index). Its name ends in
-/// `what`. Replaces a leftover directory of that name. Fails on an I/O error.
+/// Creates an empty directory under `home` in which to build a part of a search index, and returns its path. `what` is
+/// the suffix of the directory's name. Replaces an existing directory of that name. Fails on an I/O error.
 pub fn create_build_dir(home: &Path, what: &str) -> io::Result<PathBuf> {
     let build_dir = home.join(format!("{SITE}-{what}"));
     split::remove(&build_dir)?;
@@ -151,10 +150,11 @@ pub fn create_build_dir(home: &Path, what: &str) -> io::Result<PathBuf> {
     Ok(build_dir)
 }
 
-/// Opens the splits (parts of a partition's search index) in the directory `home`. Returns an empty list if `home` is
-/// missing or unreadable.
+/// Opens the splits (parts of a search index) that the partition `group` has in the directory `home`. Returns an empty
+/// list if `home` is missing or unreadable.
 ///
-/// Deletes splits that cannot be opened or that `is_of_this_log` rejects. Their records are indexed again later.
+/// `is_of_this_log` tells whether a split was built from the partition's current log. Splits that fail this test or
+/// cannot be opened are deleted.
 pub fn read(
     home: &Path,
     group: GroupId,

@@ -12,6 +12,7 @@ use tantivy::{BitSet, DocId, Score, SegmentReader, TantivyError};
 pub struct DocsQuery(Arc<BitSet>);
 
 impl DocsQuery {
+    /// Creates a query that matches exactly `docs`, a set of document ids within one tantivy segment.
     pub fn new(docs: BitSet) -> Self {
         Self(Arc::new(docs))
     }

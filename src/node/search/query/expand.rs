@@ -116,8 +116,8 @@ fn wildcards(pattern: &str) -> (String, String) {
 }
 
 impl SplitCompiler<'_> {
-    /// Compiles a query for the terms in `field` that start with `prefix`. Fails on a numeric or date field, an
-    /// exceeded limit or an unreadable index.
+    /// Compiles a query for the words in `field` that start with `prefix`. Fails if the field holds numbers or dates,
+    /// more than [`MAX_WORDS`] words match, the search times out, or the index cannot be read.
     pub fn prefix(&mut self, field: &IndexedField, prefix: &str) -> Result<Box<dyn Compiled>> {
         let wanted = WordPattern {
             prefix: prefix.to_owned(),
@@ -126,8 +126,9 @@ impl SplitCompiler<'_> {
         self.expand(field, &wanted)
     }
 
-    /// Compiles a query for the words in `field` that match the wildcard `pattern`. Fails on a numeric or date field, a
-    /// pattern that is too large, an exceeded search limit or an unreadable index.
+    /// Compiles a query for the words in `field` that match the wildcard `pattern`. Fails if the pattern is too large
+    /// or matches more than `MAX_WORDS` words. Also fails if the field holds numbers or dates, the search times out, or
+    /// the index is unreadable.
     pub fn wildcard(&mut self, field: &IndexedField, pattern: &str) -> Result<Box<dyn Compiled>> {
         check_length(pattern)?;
         let (prefix, expression) = wildcards(pattern);
@@ -135,8 +136,9 @@ impl SplitCompiler<'_> {
         self.expand(field, &WordPattern { prefix, pattern })
     }
 
-    /// Compiles a regexp query. Fails if the pattern has a syntax error or is too large. Also fails on a numeric or
-    /// date field, an exceeded limit or an unreadable index.
+    /// Compiles a query for the terms in `field` that match the regular expression `pattern`. Fails if the pattern is
+    /// invalid, is too large, or matches more than `MAX_WORDS` terms. Also fails if the field holds numbers or dates,
+    /// or if the index cannot be read.
     pub fn regexp(&mut self, field: &IndexedField, pattern: &str) -> Result<Box<dyn Compiled>> {
         check_length(pattern)?;
         let wanted = WordPattern {

@@ -94,7 +94,7 @@ impl FieldPath {
         }
     }
 
-    /// The field in tantivy's schema.
+    /// Returns the field of the search index's tantivy schema under which this path's values are indexed.
     pub fn indexed(&self) -> Indexed {
         self.field
     }
@@ -135,8 +135,8 @@ impl FieldPath {
 
     /// Returns this field's unescaped JSON path, or `None` if it has no path.
     ///
-    /// Use it to find values that were too long to index as keywords. The search index lists their paths in a field
-    /// named `long`.
+    /// If a value is too long to index as a keyword, the index stores this path in its `long` field instead. Search
+    /// there to find the records with such a value.
     pub fn long(&self) -> Option<String> {
         self.path.as_ref().map(|path| path.replace("\\\\", "\\"))
     }

@@ -17,7 +17,7 @@ use crate::node::search::index::schema::{FIELDS, word_analyzer};
 use crate::node::search::request::{Field, Operator, Query, Scalar};
 use crate::node::search::results::SearchError;
 
-/// Splits text into words as the indexer does, each with its position.
+/// Splits `text` into words as the search indexer does. Returns `(position, word)` pairs; positions count words from 0.
 pub fn words_of(text: &str) -> Vec<(usize, String)> {
     let mut analyzer = word_analyzer();
     let mut stream = analyzer.token_stream(text);
@@ -31,9 +31,9 @@ fn term(term: Term) -> Box<dyn Compiled> {
 }
 
 impl SplitCompiler<'_> {
-    /// Compiles a search query on a single field, such as a phrase or range query, into executable form. Panics on any
-    /// other query. Fails if the field does not support the query, the query exceeds a limit, or the index cannot be
-    /// read.
+    /// Compiles a single-field search query, such as a phrase or range query, into executable form. Panics on any other
+    /// query. Fails if the field does not support the query, the query is too large (such as a pattern that matches too
+    /// many words), or the index cannot be read.
     pub fn leaf(&mut self, query: &Query) -> Result<Box<dyn Compiled>> {
         match query {
             Query::Match { field, text, words } => {

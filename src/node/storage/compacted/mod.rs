@@ -77,8 +77,7 @@ impl CompactionPlan {
     /// The length of [`Self::encode`].
     pub const BYTES: usize = TAG.len() + 4 * size_of::<i64>();
 
-    /// Encodes the compaction plan as the payload of a Raft log entry. The log starts a new segment after such an
-    /// entry.
+    /// Encodes the compaction plan as the payload of a Raft log entry.
     pub fn encode(&self) -> Bytes {
         let fields = [
             self.upto,
@@ -104,7 +103,8 @@ impl CompactionPlan {
 }
 
 impl LogView {
-    /// The first offset of the log, including compacted segments. Ignores a log start raised by `DeleteRecords`.
+    /// The first offset that the log stores, including compacted segments. After `DeleteRecords`, the log start offset
+    /// that clients see can be higher.
     pub fn first_offset(&self) -> i64 {
         let first = self.compacted.first();
         first.map_or(self.log_start, |segment| segment.base_offset)
@@ -161,10 +161,9 @@ impl GroupLog {
         self.inner.lock().plan
     }
 
-    /// Sets the offsets up to which compaction may remove old records and tombstones. These offsets never decrease,
-    /// because a replica may already have compacted up to them.
-    ///
-    /// This changes only memory. After a restart, the plan is restored from a Raft snapshot.
+    /// Sets the offsets up to which compaction may remove old records and tombstones. Ignores an offset that is lower
+    /// than the current one, because compaction cannot be undone. Does not write to disk: Raft snapshots persist the
+    /// plan.
     pub fn set_compaction_plan(&self, plan: CompactionPlan) {
         let last = &mut self.inner.lock().plan;
         *last = CompactionPlan {
@@ -197,9 +196,9 @@ impl GroupLog {
         numbers.max().unwrap_or(0)
     }
 
-    /// Returns the end offset and size of the part of the log that is ready for compaction. Only segments that accept
-    /// no more appends count. The part ends before the first segment that extends past the offset `stable`, or has a
-    /// timestamp later than `newest`.
+    /// Returns the end offset and size of the part of the log that is ready for compaction. That part ends before the
+    /// first segment that still accepts appends, extends past the last stable offset `stable`, or has a timestamp later
+    /// than `newest` (Unix time in ms).
     pub fn dirty(&self, newest: i64, stable: i64) -> DirtyLog {
         let segment_bytes = self.shared().segment_bytes;
         let view = &self.inner.lock().view;

@@ -79,8 +79,8 @@ impl GroupLog {
         }
     }
 
-    /// Whether another replica has requested data from this log's compacted segments in the last few seconds.
-    /// Compaction does not start during such a copy.
+    /// Whether another replica is copying this log's compacted segments, that is, has requested a part of them in the
+    /// last five seconds. Compaction does not start during a copy.
     pub fn is_being_copied(&self) -> bool {
         let copied_at = self.inner.lock().copied_at;
         copied_at.is_some_and(|at| at.elapsed() < COPY_PAUSE)
@@ -108,10 +108,10 @@ impl GroupLog {
         Ok(piece.freeze())
     }
 
-    /// Creates empty files to receive a copy of another replica's compacted segments, which `of` lists. Returns the
-    /// segments under their local names, and the files to fill.
+    /// Prepares to copy the compacted segments `of` from another replica, by creating empty local files for them.
+    /// Returns the segments with their new local numbers, and the files to fill.
     ///
-    /// Does blocking I/O. Fails if the disk is out of space, a segment ends before it starts, or a file cannot be
+    /// Does blocking I/O. Fails if the disk is out of space, a segment has an invalid index range, or a file cannot be
     /// created.
     pub fn create_copy(
         &self,

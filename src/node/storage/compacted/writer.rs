@@ -44,10 +44,9 @@ struct OpenSegment {
 }
 
 impl<'a> CompactedWriter<'a> {
-    /// Creates a writer of compacted segments that start at offset `from`.
-    ///
-    /// Pass the topic's `segment.bytes` as `segment_bytes`. Retention deletes only whole segments, so larger segments
-    /// would keep expired records for longer.
+    /// Creates a writer for the segments that result from compacting `log`, starting at offset `from`. `segment_bytes`
+    /// is the target size of a segment. Pass the topic's `segment.bytes`, because retention deletes only whole
+    /// segments.
     pub fn new(log: &'a GroupLog, from: i64, segment_bytes: u64) -> Self {
         Self {
             segment_bytes: segment_bytes.max(MIN_BYTES),
@@ -62,9 +61,10 @@ impl<'a> CompactedWriter<'a> {
     }
 
     /// Appends record batches that survived compaction to the new segments. `max_timestamp` is their largest timestamp.
-    /// All offsets before `upto` then count as compacted, even those past the last batch.
+    /// `upto` is the exclusive end of the offsets compacted so far. It may lie past the last batch if compaction
+    /// removed the records in between.
     ///
-    /// Fails if a segment cannot be written, or if the log was reset or removed in the meantime.
+    /// Fails if a segment cannot be written, or if the log was reset or removed since this writer was created.
     pub fn add(&mut self, batches: &[u8], max_timestamp: i64, upto: i64) -> io::Result<()> {
         if upto - self.written_upto > MAX_OFFSETS {
             self.write_gap(upto)?;
@@ -165,8 +165,9 @@ impl<'a> CompactedWriter<'a> {
 }
 
 impl Segment {
-    /// Adds a block to a compacted segment's metadata and returns the block's index row. `number` counts the segment's
-    /// blocks from 0. `offsets` is the number of offsets that the block spans.
+    /// Updates this compacted segment's metadata for an appended `block` of record batches, and returns the segment
+    /// index row that locates the block. `number` counts the segment's blocks from 0. `offsets` is the number of
+    /// offsets that the block spans.
     pub fn add_block(
         &mut self,
         number: u64,

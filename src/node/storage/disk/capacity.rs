@@ -86,8 +86,7 @@ impl Capacity {
         Ok(disk_space(&self.root)?.total as i64)
     }
 
-    /// Returns how full the disk is, as a level that decides what the node may still store. At the lowest level, it
-    /// stores only Raft votes and metadata.
+    /// Returns how full the disk is. The level decides which kinds of writes the node still accepts.
     pub fn space(&self) -> SpaceLevel {
         *self
             .space

@@ -49,7 +49,8 @@ impl DirectFile {
 
     /// Appends all slices in order. They are durable on return.
     ///
-    /// Fails on an I/O error or an injected fault. The caller must then stop, see [`DiskFile::sync`].
+    /// Fails on an I/O error or an injected fault. The caller must then stop writing to the file, because it is unknown
+    /// which bytes reached the disk.
     pub fn append(&mut self, slices: &[IoSlice<'_>]) -> io::Result<()> {
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
         // A power loss can destroy the whole first sector of the append, not only the new bytes.

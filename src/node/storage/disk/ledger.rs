@@ -62,8 +62,8 @@ struct LedgerState {
 }
 
 impl Ledger {
-    /// Opens the ledger that tracks unsynced changes in `root`. `None` if its file does not exist. Fails if it cannot
-    /// be opened or read.
+    /// Opens the ledger of the directory `root`: the file that tracks unsynced changes, so that a simulated power loss
+    /// can discard them. Returns `None` if the file does not exist. Fails if it cannot be opened or read.
     pub fn open_if_exists(root: &Path) -> io::Result<Option<Self>> {
         let path = root.join(NAME);
         if !path.exists() {

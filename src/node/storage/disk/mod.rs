@@ -57,10 +57,8 @@ pub struct DiskFile {
 }
 
 impl Disk {
-    /// Opens the existing storage directory `root`. `faults` holds the disk faults that a test injects.
-    ///
-    /// Fails if the directory's quota file cannot be read or parsed. Also fails if the ledger file, which tracks
-    /// unsynced writes for simulated power losses, cannot be read.
+    /// Opens the existing storage directory `root`. `faults` holds the disk faults that a test injects. Fails if the
+    /// directory has a control file for simulating a full disk or a power loss, and that file cannot be loaded.
     pub fn open(root: &Path, faults: Faults) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),
@@ -180,8 +178,8 @@ impl Disk {
         tolerate_missing(self.named("remove", path, fs::remove_dir_all))
     }
 
-    /// Adds a second name (a hard link) to a damaged file, to keep the file for analysis. The file must not change any
-    /// more. Does nothing if it does not exist. Fails on an I/O error.
+    /// Creates `to` as a hard link to the damaged file `from`, to keep it for analysis. Do not write to the file
+    /// afterward, because both names share its content. Does nothing if `from` does not exist. Fails on an I/O error.
     pub fn link(&self, from: &str, to: &str) -> io::Result<()> {
         let link = |full: PathBuf| fs::hard_link(full, self.full(to));
         tolerate_missing(self.named("link", from, link))
@@ -310,7 +308,7 @@ pub const SECTOR: u64 = 512;
 /// Maximum number of slices per system call; Linux accepts 1,024.
 const MAX_SLICES: usize = 1024;
 
-/// The directory of a path, or an empty path for the root.
+/// Returns the part of `path` before its last `/`, or an empty string if it has no `/`.
 pub fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(directory, _)| directory)
 }

@@ -300,8 +300,8 @@ impl WalRecord {
         }
     }
 
-    /// Decodes a write-ahead log record from its header and payload. Returns `None` if the type is unknown, or if the
-    /// header describes a batch of records instead of a single one.
+    /// Decodes a write-ahead log record from its header and payload. Returns `None` if the header does not describe a
+    /// known kind of change to a Raft group's log.
     pub fn from_header(header: &WalRecordHeader, payload: Bytes) -> Option<Self> {
         let change = match header.kind {
             CREATE if header.detail == 0 => LogChange::Create(LogKind::Records),

@@ -22,9 +22,9 @@ use crate::protocol::records::{BatchBuilder, emptied, patch};
 impl Recovery {
     /// Repairs each log that has a damaged compacted segment. Fails on an I/O error.
     ///
-    /// If the original entries still exist, the compaction is undone. Otherwise, if `voter_check` shows that this node
-    /// is the only Raft voter, only the damaged blocks are dropped. In all other cases the log is reset, and its entry
-    /// in `snapshots` is removed.
+    /// If the original entries still exist, the compaction is undone. Otherwise the log is emptied and removed from
+    /// `snapshots`, so that another replica can restore it. If `voter_check` shows that there is no other voter to
+    /// restore it from, only the damaged blocks are dropped.
     pub fn repair_compacted(
         &mut self,
         snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,
@@ -69,8 +69,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Tries to repair the log of the Raft group `id` by removing damaged segments that compaction has already copied.
-    /// Returns `true` if segments were removed and the rest of the log is intact. Fails on an I/O error.
+    /// Tries to repair the log of the Raft group `id` by removing damaged segments for which a compacted replacement
+    /// exists. Returns `true` if segments were removed and the rest of the log is intact. Fails on an I/O error.
     pub fn purge_damaged(&mut self, id: GroupId) -> io::Result<bool> {
         let view = &self.segment_writer.groups[&id].view;
         let Some(compacted) = view.compacted.last() else {

@@ -38,8 +38,8 @@ impl Recovery {
         Ok(true)
     }
 
-    /// Truncates a log before its first damaged entry. The files with the damaged entry and all later ones are kept in
-    /// a directory `<group>.bad-<n>`. Fails on an I/O error.
+    /// Truncates the log of the Raft group `id` before its first damaged entry. The files that hold the removed entries
+    /// are kept in a directory `<group>.bad-<n>`. Fails on an I/O error.
     pub fn truncate_damaged(&mut self, id: GroupId) -> io::Result<()> {
         let Some(written) = self.segment_writer.groups.get_mut(&id) else {
             return Ok(());
@@ -80,8 +80,8 @@ impl Recovery {
         });
     }
 
-    /// Replays WAL records for the Raft logs that are marked as damaged. Only votes and the creation or removal of a
-    /// log are applied; all other changes are skipped.
+    /// Applies those WAL `records` that are still usable for a damaged Raft log: votes, and the creation or removal of
+    /// the log. Ignores the records of undamaged logs.
     pub fn note(&mut self, records: &[WalRecord]) {
         for record in records {
             let Some(failed) = self.failed.get_mut(&record.group) else {
@@ -99,10 +99,11 @@ impl Recovery {
         }
     }
 
-    /// Recovers the damaged log of the Raft group `id` by keeping the entries before the damage. Reports that later
-    /// entries may be lost.
+    /// Recovers the damaged log of the Raft group `id`: keeps the entries before the damage, and records that later
+    /// ones may be lost.
     ///
-    /// A log without valid entries is reset instead. Fails if that reset cannot rename the log's directory.
+    /// If no entry is valid, moves the log's directory aside and starts with an empty log. Fails if the directory
+    /// cannot be moved.
     pub fn keep_valid_part(&mut self, id: GroupId, failed: FailedLog) -> io::Result<()> {
         let FailedLog {
             what,

@@ -38,10 +38,11 @@ pub struct WalEnd {
 }
 
 impl Recovery {
-    /// Returns the position at which the write-ahead log continues after a restart. Fails on an I/O error.
+    /// Examines the write-ahead log beyond `end`, the end of its valid records, and returns the position at which
+    /// writing resumes. Fails on an I/O error.
     ///
-    /// `end` is the end of the log's valid records. An interrupted write after `end` is discarded. If the log is
-    /// corrupt there instead, first salvages as much data as possible.
+    /// If the data beyond `end` is an interrupted write, it is discarded. If it shows that the log is corrupt, as much
+    /// data as possible is salvaged.
     pub fn classify_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
         let found = self.reader.headers_after(end.wal_position, newest)?;

@@ -110,11 +110,9 @@ impl WalReader {
         }))
     }
 
-    /// Returns the record headers that follow `wal_position` in the write-ahead log, in order. Fails if a file cannot
-    /// be read.
-    ///
-    /// Each header has the sequence number of the write that stored it. `newest` is the highest plausible number;
-    /// headers above it are ignored.
+    /// Searches the write-ahead log after `wal_position` for the record headers of later writes, and returns them in
+    /// file order. Writes are numbered in sequence; a header whose number is above `newest` counts as invalid and is
+    /// skipped. Fails if a file cannot be read.
     pub fn headers_after(
         &mut self,
         wal_position: WalPosition,

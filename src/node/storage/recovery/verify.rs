@@ -61,8 +61,8 @@ pub fn verify_all(
     Ok(damaged.into_iter().collect())
 }
 
-/// Returns the first of a log's `segments` that is damaged, and what is wrong with it. `None` if all are
-/// valid. An error means that the disk failed.
+/// Verifies `segments`, which belong to the log of the Raft group `id`. Returns the first damaged segment and an error
+/// that describes the damage, or `None` if all are valid. Fails on an I/O error that does not indicate damaged data.
 pub fn first_damage<'a>(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -80,8 +80,7 @@ pub fn first_damage<'a>(
     Ok(None)
 }
 
-/// Reads one segment of the Raft group `id` from disk and verifies it. This also works for a segment that was just
-/// copied from another replica. Fails if it is damaged or cannot be read.
+/// Reads one log segment of the Raft group `id` from disk and verifies it. Fails if it is damaged or cannot be read.
 pub fn check_segment(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -92,10 +91,11 @@ pub fn check_segment(
     check.run(ROWS_AT_ONCE).1
 }
 
-/// Removes the first damaged entry and all later ones from the log `view`. Returns the affected segments, or none if
-/// the log is intact. Fails on a disk I/O error.
+/// Truncates the log `view` before its first damaged entry. Returns the segment with that entry and all later segments,
+/// or an empty list if the log is intact. Fails on a disk I/O error.
 ///
-/// The first returned segment stays in the log if it begins with valid entries. The caller must then keep its files.
+/// The caller must keep the files of the first returned segment if it has valid entries before the damage, because
+/// those stay in the log.
 pub fn truncate_damaged(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -251,7 +251,8 @@ pub struct SyncEvidence {
 }
 
 /// Scans the segment files of the Raft group `id` to learn how far its log was written before a restart. Returns the
-/// highest segment number, and the newest write-ahead log batch that is known to be synced. Fails on an I/O error.
+/// highest segment number, and the sequence number of the newest write-ahead log write that the segment indexes record
+/// as synced. Fails on an I/O error.
 pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
     let directory = directory(id);
     let mut evidence = SyncEvidence::default();

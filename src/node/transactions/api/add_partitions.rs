@@ -66,9 +66,11 @@ pub fn respond(
 }
 
 impl TransactionCoordinators {
-    /// Adds partitions to the transaction `id`, for an AddOffsetsToTxn request of this `version`. Fails if this node is
-    /// not the coordinator, or the producer is unknown or fenced. Also fails while a state change, commit or abort is
-    /// in progress.
+    /// Adds `(topic, partition)` pairs to the transaction with the transactional id `id`. `version` is that of the
+    /// AddOffsetsToTxn request, and selects error codes that the client understands.
+    ///
+    /// Fails if this node is not the coordinator, or the producer is unknown or fenced. Also fails while the
+    /// transaction is committing, aborting or waiting for an earlier change to be stored.
     pub async fn add(
         &self,
         version: i16,

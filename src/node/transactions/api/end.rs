@@ -53,9 +53,10 @@ impl EndContext {
     }
 }
 
-/// Commits or aborts a transaction (EndTxn, KIP-98). `shard` is the transaction's coordinator, and `context` holds the
-/// cluster metadata from [`EndContext::of`]. Any failure, including an error in these two arguments, becomes the
-/// response's error code.
+/// Handles EndTxn (KIP-98): commits or aborts a transaction. Failures become the response's error code.
+///
+/// `shard` is the result of looking up the transaction's coordinator. `context` is the result of [`EndContext::of`],
+/// which provides the cluster metadata. If either is an error, the request fails.
 pub async fn handle<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,

@@ -32,9 +32,9 @@ const MIN_TAGGED: usize = 2;
 /// A 32-bit length takes at most five groups of seven bits.
 const MAX_VARINT: usize = 5;
 
-/// Checks a request (without its length field) of a supported API and version. Returns the number of bytes
-/// after its last field. Fails if the frame is truncated, has an invalid length or null, or has too many
-/// elements.
+/// Validates a Kafka request frame (without its length field) against the schema of the API `key` in `version`, which
+/// must be supported. Returns the number of trailing bytes after the last field. Fails if the frame is malformed, or
+/// has more than [`MAX_REQUEST_ELEMENTS`] array elements and tagged fields.
 pub fn check_request(key: ApiKey, version: i16, frame: &[u8]) -> Result<usize, FrameError> {
     let mut walker = FrameChecker::new(version, frame, MAX_REQUEST_ELEMENTS);
     walker.skip(REQUEST_PREFIX)?;
@@ -47,8 +47,9 @@ pub fn check_request(key: ApiKey, version: i16, frame: &[u8]) -> Result<usize, F
     Ok(walker.left())
 }
 
-/// Validates a response frame (without its length field) against the schema of a supported API and version. Fails if
-/// the frame is malformed, exceeds the limit on elements, or has trailing bytes.
+/// Validates a Kafka response frame (without its length field) against the schema of the API `key` in `version`, which
+/// must be supported. Fails if the frame is malformed, has trailing bytes, or has more than [`MAX_RESPONSE_ELEMENTS`]
+/// array elements and tagged fields.
 pub fn check_response(key: ApiKey, version: i16, frame: &[u8]) -> Result<(), FrameError> {
     let mut walker = FrameChecker::new(version, frame, MAX_RESPONSE_ELEMENTS);
     walker.skip(RESPONSE_PREFIX)?;

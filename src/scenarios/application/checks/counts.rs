@@ -29,12 +29,11 @@ pub fn repeated<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     Some(RuleProblem::Repeated { outputs, repair })
 }
 
-/// Reports output records that the application should not have written. If exactly-once processing is expected, first
-/// looks for outputs that match no input record. If that yields nothing, looks for outputs whose input was in an
-/// aborted transaction.
+/// Reports output records that the application should not have written: those whose input was in an aborted
+/// transaction. If exactly-once processing is expected and some outputs have no input at all, reports those instead.
 ///
-/// Returns `None` if it finds neither. Also returns `None` if the inputs are incomplete or still arriving, because the
-/// matching input may not have been read.
+/// Returns `None` if there is nothing to report. Also returns `None` if the inputs are incomplete or still arriving,
+/// because an output's input may not have been read.
 pub fn without_input<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let inputs = &matching.inputs;
     if inputs.lacks_records || inputs.unreadable > 0 || !matching.topics.input_ends.is_empty() {

@@ -7,8 +7,9 @@ use super::problem::{BatchPart, ClientProblem, StoredTwice};
 use super::producer::{Producer, StoredRecords};
 use crate::supervisor::traffic::SentBatch;
 
-/// Reports the records that were stored twice because `producer` sent them again. Ignores transactional batches and
-/// batches with `acks=0`. Returns `None` if there are no duplicates.
+/// Reports the records that were stored twice because `producer` sent them again; `None` if there are none. `stored`
+/// finds the copies that reached the log without an ack. Ignores batches with `acks=0`, which have no acked offsets to
+/// compare, and transactional batches, whose retries the broker deduplicates.
 pub fn check<'a>(
     producer: &Producer<'a>,
     stored: &mut StoredRecords<'a>,

@@ -7,12 +7,12 @@ use super::matching::Matching;
 use super::problem::RuleProblem;
 use crate::supervisor::{Fault, ServiceFault};
 
-/// Finds input records whose offset the application committed before their first output record was acked. A crash
-/// between the commit and the ack would lose the output. Transactional commits are exempt. `matching` pairs the inputs
-/// with their outputs.
+/// Finds input records whose offset the application committed, outside a transaction, before their first output record
+/// was acked. A crash between the commit and the ack could lose the output. `matching` pairs the inputs with their
+/// outputs.
 ///
-/// Returns `None` if there are no such records. Also returns `None` if an output survived such a crash, which shows
-/// that the application stores its inputs.
+/// Returns `None` if there are no such records. Also returns `None` if the application was killed after such a commit
+/// and still sent the output later: it then keeps its own copy of the inputs, so committing early is safe.
 pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let times = &matching.times;
     let known = matching.pairs().filter(|(inputs, _)| {

@@ -71,8 +71,8 @@ impl<'a> Fetches<'a> {
         })
     }
 
-    /// Reports the offsets that `client` skipped: it committed past them, but its group never fetched them. Returns
-    /// `None` if there are none.
+    /// Reports the offsets that a client skipped: it committed past them, but its consumer group never fetched them.
+    /// `client` is the client's index in the recorded traffic. Returns `None` if it skipped none.
     pub fn skipped(&self, client: usize) -> Option<ClientProblem<'a>> {
         let mut reported = BTreeSet::new();
         let commits = self

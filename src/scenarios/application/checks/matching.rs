@@ -119,9 +119,7 @@ impl<'a> Matching<'a> {
     }
 
     /// Whether two different input records have the same id, so that it is unclear which one an output belongs to.
-    ///
-    /// The application may write duplicates to a topic that it also reads. In such a topic, records that agree in all
-    /// their ids count as one record.
+    /// Duplicates in an input topic that the application itself writes to count as one record.
     pub fn has_ambiguous_ids(&self) -> bool {
         self.inputs
             .committed

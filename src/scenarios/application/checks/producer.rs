@@ -93,10 +93,10 @@ impl<'a> Producer<'a> {
         all
     }
 
-    /// Returns this producer's unacked batches, each with its number of unacked records. Counts a record only if
-    /// `counts` accepts its topic and hash. A retried record counts only in its last unacked batch.
+    /// Finds the batch in which this producer last sent each unacked record. Returns these batches, each with its
+    /// number of such records. `counts` selects the records to consider, by topic name and record hash.
     ///
-    /// Omits batches with a count of 0. Also omits transactional batches, because their failure fails the commit too.
+    /// Ignores transactional batches, because their failure also fails the transaction's commit.
     pub fn last_attempts(&self, counts: impl Fn(&(&'a str, u64)) -> bool) -> Vec<BatchPart<'a>> {
         let (mut seen, mut attempts) = (HashSet::new(), Vec::new());
         for batch in self
@@ -133,8 +133,8 @@ impl<'a> Producer<'a> {
             .is_some_and(|log| log.is_complete)
     }
 
-    /// Whether a retry of `batch` was acked. A later batch for the same partition counts as a retry if it has the same
-    /// first timestamp.
+    /// Whether a retry of `batch` was acked. A retry is recognized as a later batch for the same partition whose first
+    /// record has the same timestamp.
     pub fn was_acked_later(&self, batch: &SentBatch) -> bool {
         self.acked_later(batch)
             .any(|other| other.timestamp_ms == batch.timestamp_ms)
@@ -173,11 +173,9 @@ impl<'a> Producer<'a> {
         })
     }
 
-    /// Returns this producer's longest wait for an ack during a fault, and the index of that fault. Returns `None` if
-    /// no wait overlapped a fault.
-    ///
-    /// Waits are measured per partition, from the creation of a batch, so idle time does not count. Some clients give a
-    /// retry a new timestamp, so errors shortly before a batch also count toward its wait.
+    /// Returns this producer's longest wait for an ack during a fault, and that fault's index in `Traffic::faults`. A
+    /// wait includes the batch's retries, but not time in which the producer was idle. Returns `None` if no wait
+    /// overlapped a fault.
     pub fn outage(&self) -> Option<(Duration, usize)> {
         let errors = self.traffic.incidents.iter().filter(|incident| {
             incident.client == self.client && incident.kind != IncidentKind::Rebalance

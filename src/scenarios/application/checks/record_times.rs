@@ -17,6 +17,8 @@ pub struct RecordTimes<'a> {
 }
 
 impl<'a> RecordTimes<'a> {
+    /// Indexes the recorded client `traffic`, to look up when a record was acked and when a consumer group committed
+    /// its offset.
     pub fn new(traffic: &'a Traffic) -> Self {
         let acks = traffic
             .batches
@@ -70,8 +72,8 @@ impl<'a> RecordTimes<'a> {
         (*of == partition && offset < base + i64::from(batch.records)).then_some(batch)
     }
 
-    /// Returns the time at which the client that sent `fetch` next rejoined its consumer group. `None` if it never
-    /// rejoined, or if a fault came first.
+    /// Returns when the client that sent `fetch` next rejoined its consumer group, measured from the start of the
+    /// cluster. `None` if it never rejoined, or if a fault came first and may have caused the rebalance.
     pub fn rebalance_after(&self, fetch: &FetchedRange) -> Option<Duration> {
         let mut later = self
             .traffic

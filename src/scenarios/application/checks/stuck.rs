@@ -14,12 +14,11 @@ use crate::scenarios::application::outcome::Topics;
 use crate::scenarios::application::rule::Side;
 use crate::supervisor::traffic::{IncidentKind, Partition, Traffic};
 
-/// Checks whether the consumer with index `client` stopped committing offsets although records were waiting. If so,
-/// returns `Stuck`. Skips the input topics of the user's `--expect` rules, because there the application's output also
-/// shows progress.
+/// Returns `Stuck` if a consumer stopped committing offsets although records were waiting. `client` is its index among
+/// the recorded clients. Ignores the input topics of `--expect` rules, which are checked separately.
 ///
-/// If the consumer is not stuck but reads a topic that no rule can check, returns `NotChecked`. Otherwise returns
-/// `None`.
+/// If the consumer is not stuck but reads a topic that no rule covers, returns `NotChecked`, to warn that its
+/// processing was not verified. Otherwise returns `None`.
 pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> {
     let Recording {
         traffic, topics, ..
@@ -80,11 +79,12 @@ pub fn readable_since(
     Some(fetch.map_or(traffic.time_of(batch.timestamp_ms), |fetch| fetch.at))
 }
 
-/// Returns the longest time that the latest consumer of `partition` was stuck while no fault was active. Measuring
-/// starts at `since`, the last offset commit or the last rebalance, whichever is latest.
+/// Returns the longest fault-free period in which the latest consumer of `partition` committed no offset. Counts only
+/// the time after its last commit, its last rebalance, and `since` (a time in the `traffic` recording).
 ///
-/// Returns `None` if the pause could be normal: under 30 seconds, or under three times the median time between commits.
-/// Also returns `None` if the partition was never fetched, or if the traffic recording stopped at its size limit.
+/// Returns `None` if the period could be normal: under 30 seconds, or under three times the median time between
+/// commits. Also returns `None` without evidence: the partition was never fetched, or the recording stopped at its size
+/// limit.
 pub fn stall(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<Duration> {
     let reader = traffic
         .fetches

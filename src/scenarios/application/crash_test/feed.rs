@@ -132,8 +132,8 @@ impl<'a> Feed<'a> {
         Ok(())
     }
 
-    /// Queues enough records that each sample value of each input topic is sent at least once. Fails if a producer's
-    /// buffer is full.
+    /// Queues input records for the application under test, enough to send each of the user's sample values at least
+    /// once. Fails if a producer's buffer is full.
     pub fn push_each_sample(&mut self) -> Result<()> {
         self.push(
             self.topics
@@ -155,8 +155,8 @@ impl<'a> Feed<'a> {
         )
     }
 
-    /// Sends the queued input records to the application under test. Returns only if sending fails. After a success it
-    /// waits forever, so run it in a `select!`. It is cancel safe.
+    /// Sends the queued input records to the application under test, and then waits forever. Returns only if sending
+    /// fails, so run it in a `select!` beside other work. It is cancel safe.
     pub async fn send(&mut self) -> CrashTestError {
         let sent = match &mut self.command {
             Some(command) => command.run_up_to(self.last).await,
@@ -170,8 +170,9 @@ impl<'a> Feed<'a> {
         }
     }
 
-    /// Writes one record to each input topic, each in a transaction that is then aborted. `reader` finds the brokers.
-    /// Fails if they do not complete a transaction in time.
+    /// Writes one record to each input topic of the application, each in a transaction that is then aborted. `reader`
+    /// supplies the broker addresses and the timeout. Fails if a record cannot be written and aborted within that
+    /// timeout.
     pub async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
         self.last += 1;
         for topic in &self.topics {

@@ -110,11 +110,11 @@ pub struct CrashTest<'a> {
 }
 
 impl<'a> CrashTest<'a> {
-    /// Starts a crash test: creates the topics, starts the user's service, and waits until it fetches from the cluster.
-    /// Fails if one of these steps fails or times out.
+    /// Starts a crash test: creates the topics, starts the user's service, and waits until the service fetches from the
+    /// cluster. Fails if one of these steps fails or times out.
     ///
-    /// The user may give a command that lists the service's output. The start also fails if that command already lists
-    /// results, for example from an earlier test.
+    /// Also fails if a shell command in an `--expect` rule already lists outputs of the service, because old outputs
+    /// could hide lost records.
     pub async fn start(
         plan: &'a CrashTestPlan,
         handle: &'a ClusterHandle,

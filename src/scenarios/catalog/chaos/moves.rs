@@ -35,11 +35,11 @@ enum MoveRequest {
     Cancel,
 }
 
-/// Plans random partition reassignments, and returns one list of requests per chosen partition. `original` holds the
-/// current replica assignments, grouped by topic.
+/// Plans random reassignments for a few partitions, and returns one list of requests per partition. `original` holds
+/// the current replica assignments, grouped by topic.
 ///
-/// The first list is always for a partition of the first topic. If `copies_from` names a node, that partition is
-/// reassigned to that node alone, and then back to its original replicas.
+/// Set `copies_from` to force replicas to copy their data from that node. One partition then moves to that node alone,
+/// and back to its original replicas.
 pub fn draw(
     rng: &mut StdRng,
     nodes: &[NodeId],
@@ -88,8 +88,9 @@ fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: us
     }
 }
 
-/// Sends the reassignment requests in `plan`, which has one list per partition. Returns whether a broker listed any
-/// reassignment as ongoing. Ignores failed requests: a fault may hit the broker, or a move may be over already.
+/// Sends the requests in `plan` that start or cancel reassignments; `plan` has one list per partition. Returns whether
+/// a broker listed any reassignment as ongoing. Ignores failed requests, because a broker may be down or a reassignment
+/// may end before it is canceled.
 pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
     let partitions = plan.iter().map(async |requests| {
         let mut has_moved = false;

@@ -60,7 +60,8 @@ impl ContentTable {
         }
     }
 
-    /// Describes a record's content for a report, such as `v3.17, which was never sent`.
+    /// Describes a record's content for a report. A value that the scenario sent is shown as its id, such as `v3.17`.
+    /// For any other value, the text says what is wrong, for example that it is corrupt.
     pub fn show(&self, content: ContentId) -> String {
         match self.kind(content) {
             ContentKind::Sent(index) => self.values.id(index).to_string(),
@@ -89,8 +90,8 @@ impl ContentTable {
         }
     }
 
-    /// Calls `visit` with the offset and content id of each record. Equal values have the same content id. The test
-    /// workload's records come first, followed by unrecognized ones.
+    /// Calls `visit` with each record's offset and an id for its content; records with equal values get the same id.
+    /// The calls are not necessarily in offset order.
     pub fn each(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
         for run in &records.values {
             self.values.pieces(run.range(), |place, count, index| {
@@ -162,8 +163,8 @@ pub struct ValueIndexMap {
 }
 
 impl ValueIndexMap {
-    /// Assigns consecutive indexes, starting at 0, to the ids of test record values. `runs` lists the ids as ranges,
-    /// which may overlap.
+    /// Maps the unique ids of test records to consecutive indexes, starting at 0. `runs` lists the ids as ranges, which
+    /// may overlap.
     pub fn new(runs: impl Iterator<Item = ValueRange>) -> Self {
         let mut len = 0;
         let spans = ValueSet::of(runs).0.into_iter().map(|range| {
@@ -197,11 +198,11 @@ impl ValueIndexMap {
         ValueId(span.first + u64::from(index - span.index))
     }
 
-    /// Looks up a range of record ids, `run`, in this map of the records that producers sent. Calls `visit(start,
-    /// length, index)` for each consecutive piece of sent or unsent ids.
+    /// Splits `run`, a range of record ids, into pieces that are either fully in this map or fully absent from it.
+    /// Calls `visit(start, length, index)` for each piece, in order.
     ///
-    /// `start` is the piece's position within `run`. `index` is the map's index of the piece's first id, or `None` for
-    /// an unsent piece.
+    /// `start` is the piece's position within `run`. `index` is the number that this map assigns to the piece's first
+    /// id, or `None` for an absent piece.
     pub fn pieces(&self, run: ValueRange, mut visit: impl FnMut(u32, u32, Option<u32>)) {
         let (start, end) = (run.0.0, run.0.0 + u64::from(run.1));
         let mut at = start;

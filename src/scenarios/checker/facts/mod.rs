@@ -112,7 +112,8 @@ impl<'a> HistoryIndex<'a> {
         &self.history.attempts[self.sent[index].first()]
     }
 
-    /// Where a value was sent, acked and read. `None` if no attempt to send it is in the history.
+    /// Looks up what the history says about one produced record value, such as its partition and whether it was acked.
+    /// `None` if no producer tried to send `value`.
     pub fn sent_value(&self, value: ValueId) -> Option<&SentValue> {
         let mut found = None;
         let values = &self.contents.values;
@@ -120,8 +121,8 @@ impl<'a> HistoryIndex<'a> {
         self.sent.get(found? as usize)
     }
 
-    /// The offset at which a value was acked. `index` is its index among all sent values. `None` if it was not
-    /// acked, or the ack has no offset.
+    /// The offset that the broker's ack gave to a produced record. `index` is the record's position in `self.sent`.
+    /// `None` if the record was not acked, or the ack has no offset.
     pub fn ack_of(&self, index: u32) -> Option<i64> {
         let attempt = &self.history.attempts[self.sent[index as usize].acked()?];
         let first = self.contents.values.index(attempt.values.0);

@@ -60,7 +60,8 @@ impl ContentsByOffset {
         &self.present
     }
 
-    /// Returns the id of each record's content, in the order of the offsets in [`Self::present`].
+    /// Returns the content id of the record at each offset in [`Self::present`], in that order. A content id is the
+    /// checker's number for a distinct record value.
     pub fn contents(&self) -> impl Iterator<Item = ContentId> {
         self.present.iter().map(|offset| {
             let near = || self.cells[(offset - self.first) as usize];

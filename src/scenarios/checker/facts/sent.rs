@@ -35,7 +35,8 @@ impl SentValue {
         self.first as usize
     }
 
-    /// The history index of the produce attempt in which this value was acked. `None` if no attempt was acked.
+    /// The index of the history event for the produce attempt that got this record value acked. `None` if no attempt
+    /// was acked.
     pub fn acked(&self) -> Option<usize> {
         (self.acked != NONE).then_some(self.acked as usize)
     }

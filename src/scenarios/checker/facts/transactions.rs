@@ -74,7 +74,8 @@ impl TransactionIndex {
         }
     }
 
-    /// The transaction that wrote a record; `None` if it was not written in one.
+    /// Returns the transaction in `history` that wrote the record identified by `content`. `None` if the record was not
+    /// written in a transaction.
     pub fn of<'a>(&self, history: &'a History, content: ContentId) -> Option<&'a Transaction> {
         let owner = *self.owners.get(content.0 as usize)?;
         history.transactions.get(owner as usize)
@@ -99,8 +100,9 @@ impl TransactionIndex {
 }
 
 impl Visibility {
-    /// Whether `transaction` was committed. If its producer did not learn the outcome, it counts as committed if any of
-    /// its records is visible. `None` if the outcome is unknown and its partitions were not read completely.
+    /// Whether `transaction` was committed. Uses the outcome that its producer received, if any. Otherwise, it counts
+    /// as committed if any of its records is visible to consumers. Returns `None` if that is also unknown, because its
+    /// partitions were not read completely.
     pub fn is_committed(self, transaction: &Transaction) -> Option<bool> {
         match (&transaction.outcome, self) {
             (TransactionOutcome::Committed, _) => Some(true),

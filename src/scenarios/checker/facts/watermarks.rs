@@ -23,8 +23,8 @@ impl Watermarks {
         Some(self.high_watermark - self.last_stable_lag?)
     }
 
-    /// Returns the replica that reported these watermarks, including which process its node was running at the time of
-    /// the request. Reports from before and after a restart thus count as different sources.
+    /// Returns the replica that reported these watermarks. The result also identifies the node's process, so that
+    /// reports from before and after a restart can be told apart.
     pub fn replica(&self, history: &History) -> ReplicaProcess {
         ReplicaProcess::at(history, self.node, self.partition, self.sent)
     }

@@ -18,14 +18,14 @@ fn bins(data: &TimelineData, shown: Axis) -> Range<usize> {
     first.min(all)..last.min(all)
 }
 
-/// Encodes the number of acked records in each 10 ms of the time range `shown`. The report's script `page.js` displays
-/// these numbers at the mouse pointer.
+/// Returns the number of acked records in each 10 ms of the time range `shown`, as a comma-separated list in which
+/// zeros are left blank. The HTML report displays these numbers at the mouse pointer.
 pub fn totals(data: &TimelineData, shown: Axis) -> String {
     joined(bins(data, shown).map(|bin| data.load.total(bin)))
 }
 
-/// Formats the counts of unacked records, one per 10 ms of the time range `shown`. The report's script (`page.js`)
-/// displays them when the mouse hovers over the chart.
+/// Formats the numbers of unacked records as a comma-separated list, with one entry per 10 ms of the time range
+/// `shown`. A zero becomes an empty entry. The HTML report displays these numbers when the mouse hovers over the chart.
 pub fn missed_of(data: &TimelineData, shown: Axis) -> String {
     joined(bins(data, shown).map(|bin| data.load.missed[bin]))
 }

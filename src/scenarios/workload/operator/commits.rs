@@ -35,8 +35,9 @@ impl GroupCommits {
 }
 
 impl Operator {
-    /// Deletes and recreates this operator's test topic by sending the requests to `node`. Then waits until each of the
-    /// operator's consumer groups can fetch and commit an offset. Fails if a step takes longer than `limit`.
+    /// Deletes and recreates this test client's topic through the broker `node`. Then waits until each of the client's
+    /// consumer groups can fetch its committed offset and commit a new one. Fails if the recreation or a wait takes
+    /// longer than `limit`.
     pub async fn create_again_through(
         &mut self,
         node: NodeId,
@@ -55,7 +56,7 @@ impl Operator {
         self.verify_groups(limit).await
     }
 
-    /// Asks the broker `node` for the coordinator of each consumer group that this workload uses. Fails if a
+    /// Asks the broker `node` for the coordinator of each consumer group that this test client uses. Fails if a
     /// FindCoordinator request fails.
     pub async fn coordinators(&self, node: NodeId) -> Result<Vec<NodeId>, CallError> {
         let broker = Admin::connect(self.context.brokers[&node], self.timeout()).await?;

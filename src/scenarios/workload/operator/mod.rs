@@ -108,8 +108,11 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// Creates a client that tests one way of removing records (`removal`) on its own topic. The topic's name begins
-    /// with `prefix`. The first call of [`Self::verify`] creates the topic.
+    /// Creates a test client that checks one way of removing records (`removal`), such as compaction or retention.
+    /// `seed` determines its random choices.
+    ///
+    /// The client uses its own topic, whose name begins with `prefix`. The first call of [`Self::verify`] creates that
+    /// topic.
     pub fn new(context: &RunContext, prefix: &str, removal: Removal, seed: u64) -> Self {
         Self {
             context: context.clone(),

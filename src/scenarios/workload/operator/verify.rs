@@ -18,9 +18,9 @@ const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
 
 impl Operator {
-    /// Checks that this operator's topic still works: waits until it accepts records, then compares each replica with
-    /// the acked records. If the workload deletes and recreates the topic, also checks that transactions and consumer
-    /// offsets can be committed. Fails if a step takes longer than `limit`.
+    /// Checks that this test client's topic still works: waits until the topic accepts records, then compares each
+    /// replica with the acked records. If this client tests topic deletion, also checks that transactions and consumer
+    /// offsets can be committed on the recreated topic. Fails if any of these steps takes longer than `limit`.
     pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         self.timeout = ANSWER_TIMEOUT;
         let what = format!("{} accepts records", self.topic);
@@ -39,11 +39,11 @@ impl Operator {
         self.compare(limit).await.map(drop)
     }
 
-    /// Keeps changing this client's test topic until every replica has removed a record. This proves that the scenario
-    /// exercised compaction, retention or DeleteRecords.
+    /// Verifies that records really get removed from the test topic, by the method that `self.removal` selects. For
+    /// compaction, retention and DeleteRecords, keeps sending requests until every replica has removed a record. For
+    /// topic deletion, deletes and recreates the topic, then checks its contents.
     ///
-    /// A client that tests topic deletion instead recreates its topic and verifies the contents. Fails if a step does
-    /// not succeed within `limit`.
+    /// Fails if the removal or the check does not succeed within `limit`.
     pub async fn verify_removal(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);

@@ -129,6 +129,8 @@ fn result_of<'a>(results: &'a [ResultCode<'a>], of: &Partition) -> Option<&'a Re
 }
 
 impl ConnectionObserver {
+    /// Creates the observer of a new connection from the Kafka client `client_id`, and registers the connection with
+    /// `recorder`.
     pub fn new(recorder: SharedRecorder, client_id: String) -> Self {
         let (client, connection) = recorder.lock().connect(&client_id);
         Self {

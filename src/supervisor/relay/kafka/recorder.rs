@@ -35,6 +35,7 @@ pub struct TrafficRecorder {
 }
 
 impl SharedRecorder {
+    /// Starts an empty recording of Kafka client traffic, which the relays share. Its timestamps count from this call.
     pub fn new() -> Self {
         Self(Arc::new(Mutex::new(TrafficRecorder {
             started: Instant::now(),
@@ -68,9 +69,8 @@ impl TrafficRecorder {
         self.started.elapsed()
     }
 
-    /// Returns a copy of the client traffic recorded so far, stamped with the current time.
-    /// Discards all events. The clients stay, because open connections refer to them by number. For the same reason,
-    /// a recording that has reached its size limit stays incomplete.
+    /// Discards the traffic recorded so far. Keeps the list of clients, because open connections still refer to it. A
+    /// recording that has reached its size limit stays marked as incomplete, because that list may lack clients.
     pub fn clear(&mut self) {
         let mut old = std::mem::take(&mut self.traffic);
         for client in &mut old.clients {
@@ -117,8 +117,8 @@ impl TrafficRecorder {
         }
     }
 
-    /// Records a new connection from the Kafka client with the client id `id`. Returns the client's index in the
-    /// recording and the connection's sequence number.
+    /// Records a new connection from the Kafka client with the client id `id`. Returns the client's index in the list
+    /// of recorded clients, and the connection's number. Connections are numbered from 1, across all clients.
     pub fn connect(&mut self, id: &str) -> (usize, u64) {
         self.activity.connections += 1;
         self.traffic.open_connections += 1;
@@ -142,8 +142,8 @@ impl TrafficRecorder {
         self.traffic.open_connections -= 1;
     }
 
-    /// Returns the recorded data of the client with this number. `None` if the client first connected after the
-    /// recording had reached its size limit.
+    /// Returns the recorded data of a Kafka client. `number` is the client's index, as returned by [`Self::connect`].
+    /// Returns `None` if the client was not recorded because the recording was already full.
     pub fn client(&mut self, number: usize) -> Option<&mut Client> {
         self.traffic.clients.get_mut(number)
     }
@@ -156,8 +156,8 @@ impl TrafficRecorder {
 
     /// Adds a client's fetch to the traffic recording.
     ///
-    /// Only a fetch of new records counts as client activity, which fault injection waits for. So a consumer that is
-    /// stuck on the same records triggers no further faults.
+    /// The fault injector waits for client activity between faults. A fetch counts as activity only if it has records
+    /// that are new to the client, so a stuck consumer triggers no further faults.
     pub fn note_fetch(&mut self, fetch: FetchedRange) {
         let key = (fetch.client, fetch.partition.clone());
         if fetch.records > 0 && self.fetched.get(&key) < Some(&fetch.offsets.end) {

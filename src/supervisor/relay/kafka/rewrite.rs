@@ -174,11 +174,11 @@ pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
     }
 }
 
-/// Injects the error `code` into the parts of a Fetch, Metadata or FindCoordinator response that match `filter`.
-/// Returns whether any part matched.
+/// Injects the error `code` into a Fetch, Metadata or FindCoordinator response. For Fetch and Metadata, only the topics
+/// that match `filter` get the error. Returns whether an error was injected.
 ///
-/// The relay changes the response because blocking a Fetch request would invalidate its fetch session (KIP-227). These
-/// requests are read-only, so they can safely reach the broker.
+/// The relay lets these read-only requests reach the broker instead of rejecting them itself. A Fetch request that the
+/// broker missed would invalidate the client's fetch session (KIP-227).
 pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: i16) -> bool {
     let mut failed = false;
     match response {

@@ -48,9 +48,9 @@ impl EdgeState {
         self.forward == fault || self.backward == fault
     }
 
-    /// Whether the relay must close a connection between two nodes. This is true if a connection reset fault is active,
-    /// or if a reset has happened since the connection opened. Pass the relay's reset count from when it opened as
-    /// `resets_at_start`.
+    /// Whether the relay must close a connection between two nodes because of a connection reset fault. True if such a
+    /// fault is active, or has occurred since the connection opened. `resets_at_start` is the value that `self.resets`
+    /// had when the connection opened.
     pub fn ends(&self, resets_at_start: u64) -> bool {
         self.resets != resets_at_start || self.has(LinkEffect::Reset)
     }
@@ -88,8 +88,8 @@ impl Relay {
     /// Starts a TCP relay from `listen` to `upstream`. Returns the relay and a handle that injects faults into it.
     /// Fails if `listen` cannot be bound.
     ///
-    /// Connections that carry pings between nodes run on the current tokio runtime. All others run on the runtime
-    /// `data`.
+    /// Connections that carry the nodes' pings run on the current tokio runtime. All others run on the runtime `data`,
+    /// so that they do not delay the pings.
     pub fn start(
         listen: SocketAddr,
         upstream: SocketAddr,

@@ -52,11 +52,9 @@ pub struct RelayProbe {
 }
 
 impl RelayProbe {
-    /// Checks that an injected network fault is in effect, by opening a test connection through the relay. Fails if a
-    /// response arrives that should have been blocked or delayed.
-    ///
-    /// Also fails unless the relay reports that it applied at least the effect `expected`. Silence alone could mean a
-    /// busy machine or a dead node.
+    /// Checks that an injected network fault is in effect, by opening a test connection through the relay. Fails if the
+    /// relay does not confirm that it applies the `expected` effect to that connection. Also fails if a response
+    /// arrives that should have been blocked or delayed.
     pub async fn confirm(&self, expected: LinkEffect) -> Result<(), LinkProbeError> {
         let (mut reports, began) = (self.held.subscribe(), Instant::now());
         // The address is needed even if a reset makes `connect` fail.

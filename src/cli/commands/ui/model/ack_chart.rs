@@ -182,8 +182,8 @@ impl AckChart {
         self.last(10).map(|column| column.acked).sum()
     }
 
-    /// Returns the length, in chart columns, of the longest outage (see [`Column::is_gap`]). `most` is the number of
-    /// recent columns to examine.
+    /// Returns the length, in columns, of the longest outage in the chart's last `most` columns. During an outage, a
+    /// partition is stalled and no record is acked.
     pub fn longest_gap(&self, most: usize) -> usize {
         let mut longest = 0;
         let mut run = 0;

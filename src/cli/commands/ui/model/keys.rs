@@ -134,8 +134,8 @@ impl Model {
         }
     }
 
-    /// The command that a key runs for the selected node. Some keys depend on the node's state. `None` if no
-    /// node is selected, or the key has no command for it.
+    /// The dashboard command that pressing `key` runs on the selected node. For example, `p` pauses a running node and
+    /// resumes a paused one. `None` if no node is selected, or the key has no command for it.
     pub fn node_command(&self, key: char) -> Option<DashboardCommand> {
         let node = self.node()?;
         let action = match key {

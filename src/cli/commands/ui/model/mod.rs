@@ -161,6 +161,8 @@ pub struct Model {
 }
 
 impl Model {
+    /// Creates the dashboard's initial state for the cluster named `cluster`. `ownership` says whether the cluster was
+    /// started with this dashboard or was already running.
     pub fn new(cluster: String, ownership: Ownership) -> Self {
         Self {
             cluster,

@@ -20,7 +20,8 @@ const RETRY_EVERY: Duration = Duration::from_millis(250);
 /// Sends status updates of the cluster `name` to the dashboard until `outbox` is closed. If the connection to the
 /// supervisor is lost, reports that to the dashboard and reconnects.
 ///
-/// `ownership` says whether the dashboard started the cluster. If it did not, the cluster's events are sent too.
+/// Also forwards the cluster's events, unless `ownership` says that the dashboard started the cluster and so already
+/// receives them.
 pub async fn run(name: ClusterName, ownership: Ownership, outbox: Sender<Message>) {
     loop {
         let Err(error) = forward(&name, ownership, &outbox).await;

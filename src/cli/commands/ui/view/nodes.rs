@@ -117,7 +117,8 @@ fn links(model: &Model, node: &NodeView) -> (Tone, String) {
     }
 }
 
-/// The rows that the node pane takes when `room` rows are available; 0 without a connection to the cluster.
+/// The height in terminal rows of the dashboard's node pane, when `room` rows are available. Returns 0 if the dashboard
+/// is not connected to a cluster.
 pub fn height(model: &Model, room: u16) -> u16 {
     let Some(status) = model.status() else {
         return 0;

@@ -57,7 +57,8 @@ type Replica = Result<Arc<Partition>, ResponseError>;
 /// Handles Fetch: returns the records of the requested partitions, or error codes. An incremental fetch (KIP-227) gets
 /// only the partitions that have changed.
 ///
-/// Also returns the memory reservation for the response, if there is one. A rejected request has none.
+/// The returned permit reserves memory for the response; keep it until the response is sent. It is `None` if nothing
+/// was reserved, as for a rejected request.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

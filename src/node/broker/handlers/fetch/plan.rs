@@ -30,6 +30,8 @@ pub struct FetchPartitionData {
 }
 
 impl FetchPartitionData {
+    /// Creates one partition's part of a Fetch response, from its encoded record batches and its current `offsets`,
+    /// such as the high watermark.
     pub fn new(records: Bytes, offsets: Offsets) -> Self {
         Self {
             records,
@@ -39,11 +41,11 @@ impl FetchPartitionData {
         }
     }
 
-    /// Adds the aborted transactions to the result of a `read_committed` fetch, so that the consumer can skip their
-    /// records (KIP-98). `aborted_below(end)` must list those that begin before offset `end`.
+    /// Adds the list of aborted transactions to a `read_committed` fetch result, so that the consumer can skip their
+    /// records (KIP-98). `aborted_below(end)` must return the aborted transactions that begin before offset `end`.
     ///
-    /// Fails with `OffsetOutOfRange` if `log_start()` is past the fetch offset `from` after that lookup. Records were
-    /// then deleted, so the list may be incomplete.
+    /// Fails with `OffsetOutOfRange` if `log_start()` has moved past the fetch offset `from`, because the list may lack
+    /// transactions whose records were deleted.
     pub fn committed(
         mut self,
         from: i64,
@@ -114,8 +116,8 @@ pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
 /// Checks whether a fetching client's log has diverged from this replica's (KIP-595). If so, returns the last common
 /// leader epoch and its end offset; otherwise `None`.
 ///
-/// `end_of_epoch` looks up that pair for the client's last fetched epoch. Fails with `OffsetOutOfRange` if the lookup
-/// finds no end offset.
+/// `end_of_epoch` must return this replica's newest epoch up to `requested.last_fetched_epoch`, and that epoch's end
+/// offset. Fails with `OffsetOutOfRange` if the offset is negative, which means unknown.
 pub fn diverging(
     requested: &FetchPartition,
     end_of_epoch: impl FnOnce() -> (i32, i64),
@@ -177,8 +179,8 @@ pub fn advance_past(request: &mut FetchRequest, results: &[PartitionResult]) {
     }
 }
 
-/// Maximum bytes of records over all partitions: the client's limit, but at most the broker's. The
-/// first batch may exceed it.
+/// The maximum bytes of records in a Fetch response: the request's `max_bytes`, capped at [`FETCH_MAX_BYTES`]. The
+/// first batch may exceed this limit, so that a large batch cannot block a consumer.
 pub fn response_limit(request: &FetchRequest) -> usize {
     let limit = usize::try_from(request.max_bytes).unwrap_or(0);
     limit.min(FETCH_MAX_BYTES)
@@ -210,8 +212,9 @@ impl FetchBudget {
         (self.is_first || limit > 0).then_some(limit)
     }
 
-    /// Returns `records` if they fit in the Fetch response and in `partition_max_bytes`, and subtracts their size from
-    /// the budget. Otherwise returns empty bytes. The first records of a response are always accepted.
+    /// Returns `records` if they fit in both the remaining budget and `partition_max_bytes`, and subtracts their size
+    /// from the budget. Otherwise returns empty bytes. The first records of a Fetch response are accepted at any size,
+    /// so that a large batch cannot block a consumer.
     pub fn accept(&mut self, records: Bytes, partition_max_bytes: i32) -> Bytes {
         if records.is_empty() {
             return records;

@@ -71,12 +71,12 @@ pub struct PendingProduce {
     pending: Vec<PendingAppend>,
 }
 
-/// Checks that the transactional batches in `request` belong to an open transaction (KIP-890). Asks the transaction
-/// coordinator about partitions that the transaction has not written to yet. Returns the producer's transaction state,
-/// or an error, for each partition with such a batch.
+/// Checks that the transactional batches in `request` belong to an open transaction (KIP-890), and asks the transaction
+/// coordinator if necessary. For each partition with such a batch, returns the producer's transaction state or an
+/// error.
 ///
-/// If the previous transaction is still completing, retries for up to [`BUSY_WAIT`], as Apache Kafka does. That saves
-/// the client its retry backoff of 100 ms.
+/// If the producer's previous transaction is still completing, retries for up to [`BUSY_WAIT`], as Apache Kafka does.
+/// That is faster than letting the client back off and retry.
 pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest) -> Guards {
     let until = Instant::now() + BUSY_WAIT;
     loop {
@@ -114,10 +114,10 @@ pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest)
 }
 
 /// Queues the batches of a Produce request on their partitions, in order. Returns a handle to await each partition's
-/// offset or error. Writes to internal topics are rejected unless `client_id` is `__admin_client`.
+/// offset or error. As in Kafka, only the `client_id` `__admin_client` may write to internal topics.
 ///
-/// For a transactional request, `guards` must come from [`verify`], which checks that each partition belongs to the
-/// transaction (KIP-890).
+/// `guards` let a partition reject a batch whose transaction has ended (KIP-890). For a transactional request, get them
+/// from [`verify`].
 pub fn start(
     cx: &HandlerContext,
     client_id: Option<&str>,

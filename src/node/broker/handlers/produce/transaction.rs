@@ -27,8 +27,8 @@ pub struct Verification {
     pub partitions: Vec<(TopicName, i32)>,
 }
 
-/// Takes a snapshot (a guard) of the producer's transaction state for each transactional batch in `request`, by calling
-/// `guard(topic, partition, producer_id)`. The append later uses it to reject a batch whose transaction has ended.
+/// Returns a guard for each transactional batch in `request`, obtained from `guard(topic, partition, producer_id)`. A
+/// guard lets the partition reject the batch if its transaction ends before the append.
 ///
 /// Also returns the partitions where the transaction is not open yet, or `None` if there are none. The coordinator must
 /// confirm that they belong to the transaction (KIP-890).
@@ -72,8 +72,9 @@ pub fn take_guards(
     (guards, verification)
 }
 
-/// Rejects the transactional batches for `partitions`, which the transaction coordinator did not verify. Stores the
-/// coordinator's `error` in `guards` as the result of each partition.
+/// Rejects the batches of a Produce request whose transaction could not be verified with the coordinator. `guards`
+/// holds each partition's verification result; this sets it to `error` for each (topic, partition index) in
+/// `partitions`.
 pub fn reject_unverified(
     guards: &mut Guards,
     partitions: Vec<(TopicName, i32)>,

@@ -119,12 +119,11 @@ impl Transactions {
 }
 
 impl ProducerTable {
-    /// Checks whether a transaction's commit or abort marker (KIP-98) is new or a duplicate. Fails if its coordinator
-    /// epoch or producer epoch is stale.
+    /// Checks whether a transaction's commit or abort marker (KIP-98) is new or a duplicate. Fails if a new marker has
+    /// a stale coordinator epoch or producer epoch.
     ///
-    /// Each marker carries the offset at which the coordinator logged its decision. This offset identifies a duplicate
-    /// even after the next transaction has begun. A marker from a newer coordinator epoch always counts as new, because
-    /// a coordinator may reuse offsets after a data loss.
+    /// To detect duplicates, each marker carries the offset at which the coordinator logged its decision. A marker from
+    /// a newer coordinator epoch is never a duplicate, because a coordinator may reuse offsets after a data loss.
     pub fn check_marker(&self, marker: &Marker) -> Result<SequenceCheck, ResponseError> {
         let Some(producer) = self.by_id.get(&marker.producer_id) else {
             return Ok(SequenceCheck::Fresh);
@@ -163,12 +162,12 @@ impl ProducerTable {
         }
     }
 
-    /// Checks that a producer's transaction state lets it append a batch. `guard` is that state at the time when the
-    /// batch's transaction was verified (KIP-890). It is `None` for a non-transactional batch.
+    /// Checks that a producer's transaction state lets it append a batch. `guard` is a snapshot of that state from when
+    /// the batch's transaction was verified (KIP-890), or `None` for a non-transactional batch.
     ///
-    /// Fails with the retriable `NotEnoughReplicas` if the producer has committed or aborted since then, because the
-    /// batch may belong to the next transaction. Fails with `InvalidTxnState` for a non-transactional batch in an open
-    /// transaction.
+    /// Fails with `InvalidTxnState` for a non-transactional batch in an open transaction. Fails with
+    /// `NotEnoughReplicas` if the producer has committed or aborted since the snapshot. That code is used to make the
+    /// client retry, since the batch may belong to its next transaction.
     pub fn check_transaction(
         &self,
         producer_id: i64,

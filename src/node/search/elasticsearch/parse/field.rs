@@ -56,8 +56,7 @@ pub fn weighted_field(name: &str) -> Parsed<(Field, f32)> {
 /// Converts a JSON value from a query to the type of `field`. `now_ms` is the Unix time that `now` stands for in a
 /// date. Fails if the value does not fit the field's type.
 ///
-/// For a field of the record's JSON, text that looks like a number stays text, because the search looks for both the
-/// text and the number.
+/// A field inside a record's JSON has no fixed type, so for such a field the value keeps its own type.
 pub fn value_of(field: &Field, value: &Value, now_ms: i64) -> Parsed<Scalar> {
     match field {
         Field::Timestamp | Field::Date => {

@@ -131,10 +131,7 @@ fn exactly(field: &Field, wanted: &[Value], now_ms: i64) -> Parsed<Query> {
 }
 
 /// Builds a query that matches `text` as a phrase in `field`. `slop` is how many positions the words may be out of
-/// place.
-///
-/// If `text` names a day or month, the query also matches dates in that period. Fails if a numeric or date field cannot
-/// hold `text`.
+/// place. Fails if `field` holds numbers or dates and `text` does not parse as such a value.
 pub fn phrase_query(field: &Field, text: String, slop: u32) -> Parsed<Query> {
     if has_values(field) {
         return in_field(field, text, Operator::Any);
@@ -209,8 +206,8 @@ pub fn term(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     leaf.boosted(exactly(&leaf.field, value, scope.now_ms)?)
 }
 
-/// Parses an Elasticsearch `terms` query. `scope` supplies the value of `now` in dates. Fails unless the query has
-/// exactly one field with an array of at most `MAX_VALUES` values that fit the field's type.
+/// Parses an Elasticsearch `terms` query. `scope` supplies the current time for dates such as `now-1d`. Fails unless
+/// the query has exactly one field, with an array of at most `MAX_VALUES` values that fit the field's type.
 pub fn terms(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     let object = RequestObject::open("terms", body)?;
     let mut named = object.entries().filter(|(key, _)| *key != "boost");
@@ -316,8 +313,8 @@ pub fn has_field(field: Field) -> Query {
     }
 }
 
-/// Parses an Elasticsearch `ids` query. An id has the form `PARTITION-OFFSET` and counts toward the clause limit in
-/// `scope`. Fails if `values` is missing, there are too many ids, or an id is not a string.
+/// Parses an Elasticsearch `ids` query, which selects records by ids of the form `PARTITION-OFFSET`. Fails if `body`
+/// has no `values` key, an id is not a string, or there are too many ids.
 pub fn ids(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
     let object = RequestObject::new("ids", body, "values, boost")?;
     let values = list(object.required("values")?);

@@ -123,7 +123,7 @@ pub fn number_of(value: &Value) -> Option<i64> {
     }
 }
 
-/// Always fails, with a `parsing_exception`.
+/// Rejects a search request: returns `Err` with Elasticsearch's `parsing_exception` and the message `reason`.
 pub fn invalid<T>(reason: impl Into<String>) -> Parsed<T> {
     Err(ErrorResponse::parsing(reason))
 }

@@ -19,8 +19,9 @@ pub struct Params {
 }
 
 impl Params {
-    /// Parses a URL query string. `known` holds comma-separated lists of the route's own parameters. Fails on an
-    /// unknown parameter, or if `line` is longer than `MAX_BYTES`.
+    /// Parses the URL query string `line`. Each item of `known` lists parameter names that the route accepts, such as
+    /// `"from, size"`; those that all routes accept need not be listed. Fails on any other parameter, or if `line` is
+    /// longer than `MAX_BYTES`.
     pub fn read(line: &str, known: &[&str]) -> Parsed<Self> {
         if line.len() > MAX_BYTES {
             let reason = format!("the parameters are longer than {MAX_BYTES} bytes");

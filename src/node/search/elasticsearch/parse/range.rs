@@ -45,10 +45,11 @@ pub fn range(body: &Value, scope: &ParseContext) -> Parsed<Query> {
     boosted(range.query()?, object)
 }
 
-/// Builds a range query on `field`. `ends` holds the lower and upper bound, and `scope` supplies the time for `now` in
-/// dates. Fails if a bound cannot be read as the field's type.
+/// Builds a range query on `field`, with the lower and upper bound in `ends`. Fails if a bound cannot be read as the
+/// field's type.
 ///
-/// In a date bound, a four-digit number is a year, and any other number is ms since the epoch.
+/// In a date bound, the word `now` means the time in `scope`. A four-digit number is a year, and any other number is
+/// Unix time in ms.
 pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query> {
     let range = WrittenRange {
         field,

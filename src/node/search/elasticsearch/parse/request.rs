@@ -62,14 +62,15 @@ impl SearchRequest {
     }
 }
 
-/// Parses the URL parameters of `_search`. Fails if one is unknown, or if they are too long.
+/// Parses `line`, the URL query string of a `_search` request. Fails if a parameter is unknown or the string is too
+/// long.
 pub fn search_params(line: &str) -> Parsed<Params> {
     Params::read(line, &[OPTIONS, HINTS, TOPICS])
 }
 
 /// Parses a `_search` request. URL parameters override the keys of `body`, which is null if the request has no body.
-/// `now_ms` is the value of `now` in date expressions. Fails on an unknown key, a malformed value, or an exceeded limit
-/// such as the number of clauses.
+/// `now_ms` is the Unix time that `now` stands for in dates. Fails if a key is unknown, a value is malformed, or the
+/// request is too large, for example with too many query clauses.
 pub fn search_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchRequest> {
     let empty = Value::Object(Map::new());
     let body = if body.is_null() { &empty } else { body };
@@ -195,7 +196,7 @@ fn deadline(object: RequestObject, params: &Params) -> Parsed<Duration> {
     Ok(timeout.map_or(DEADLINE, |timeout| timeout.min(DEADLINE)))
 }
 
-/// Parses the URL parameters of `_count`. Fails if one is unknown, or if they are too long.
+/// Parses `line`, the URL query string of a `_count` request. Fails if it is too long or has an unknown parameter.
 pub fn count_params(line: &str) -> Parsed<Params> {
     let known = "q, df, default_operator, preference, lenient";
     Params::read(line, &[known, TOPICS])

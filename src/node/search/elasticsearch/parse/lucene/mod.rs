@@ -24,8 +24,9 @@ const MAX_BYTES: usize = 16 << 10;
 /// The fields that are searched for words without a field name, with their weights.
 type Fields = [(Field, f32)];
 
-/// Parses a `query_string` query (Lucene syntax). `depth` is how deeply it is nested in other queries. Fails on a
-/// syntax error, an invalid field or option, or a query that exceeds a limit.
+/// Parses an Elasticsearch `query_string` query (Lucene syntax). `depth` is how deeply it is nested in other queries.
+/// Fails on a syntax error or an invalid field or option, or if the query is too long, is nested too deeply or has too
+/// many clauses.
 pub fn query_string(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query> {
     const KNOWN: &str = "query, default_field, fields, default_operator, minimum_should_match, \
                          boost, lenient";
@@ -52,10 +53,11 @@ pub fn query_string(body: &Value, scope: &mut ParseContext, depth: usize) -> Par
     boosted(reader.read(text, &fields, depth)?, object)
 }
 
-/// Parses `text`, the Lucene query in the URL parameter `q`. `default_field` and `operator` are the parameters `df` and
-/// `default_operator`. `scope` supplies the current time and counts the request's clauses.
+/// Parses `text`, the Lucene query in the URL parameter `q`. `default_field` and `operator` are the URL parameters `df`
+/// and `default_operator`, if given.
 ///
-/// Fails on a syntax error, an invalid field or operator, or a query that exceeds a limit.
+/// Fails on a syntax error, or an invalid field or operator. Also fails if the query is too long or too deeply nested,
+/// or if the request has too many clauses, which `scope` counts.
 pub fn line(
     text: &str,
     default_field: Option<&str>,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from registries import HERE, INSTALLED, PROGRAMS, need, npm, once, run
 
-QUICK = "browser"
+QUICK = "browser|flink|spring"
 ROUNDS = 15
 
 

@@ -18,6 +18,8 @@ pub const PORT_CEILING: u16 = 32_000;
 /// A listener on all addresses is this far above the Kafka port of its node: 19092 is a common port of
 /// the external listener in compose files.
 pub const WILDCARD_PORT_OFFSET: u16 = 10_000;
+/// A project may choose Kafka ports up to this one, so that the listener on all addresses has a port too.
+pub const MAX_KAFKA_PORT: u16 = u16::MAX - WILDCARD_PORT_OFFSET;
 /// With more nodes than this, `up` starts none of the N(N-1) relays that inject network faults, and
 /// prints a notice.
 pub const MAX_RELAYED_NODES: usize = 16;

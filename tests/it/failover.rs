@@ -254,13 +254,20 @@ async fn a_killed_broker_stays_in_metadata_responses_for_a_grace_period() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let before_kill = Instant::now();
     cluster.run("kill 3").await;
-    until("the killed broker is no longer listed", async || {
+    let lists_two = async || {
         let brokers = cluster.view(NODES[0]).await?.brokers;
         (brokers.len() == 2)
             .then_some(())
             .ok_or(format!("{brokers:?}"))
-    })
-    .await;
+    };
+    until("the killed broker is no longer listed", lists_two).await;
     // The time counts from the last ping, shortly before the kill.
     assert!(before_kill.elapsed() > defaults::FAILED_BROKER_LISTED_FOR / 2);
+
+    cluster.run("start 3").await;
+    cluster.healed().await;
+    cluster.run("stop 3").await;
+    let stopped = Instant::now();
+    until("the stopped broker is no longer listed", lists_two).await;
+    assert!(stopped.elapsed() < defaults::FAILED_BROKER_LISTED_FOR / 2);
 }

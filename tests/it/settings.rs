@@ -123,6 +123,9 @@ async fn a_setting_disables_the_deletion_of_topics() {
         .map(|result| result.error_code)
         .collect();
     assert_eq!(codes, [ResponseError::TopicDeletionDisabled.code()]);
+
+    user.script("chronik-dev reset --cluster dev; chronik-dev topic create t");
+    user.expect("chronik-dev topic delete t", 5, "delete.topic.enable");
 }
 
 #[tokio::test]

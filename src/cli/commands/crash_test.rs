@@ -23,7 +23,6 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 use crate::cli::output::render::progress::live_line;
 use crate::model::{Capability, defaults};
-use crate::ports::PlanPolicy;
 use crate::scenarios::application::crash_test::{
     CrashTest, CrashTestError, CrashTestPlan, FeedPlan,
 };
@@ -31,7 +30,7 @@ use crate::scenarios::application::report::ApplicationReport;
 use crate::scenarios::application::round::{Round, RoundResult, RoundStatus};
 use crate::scenarios::application::rule::Rule;
 use crate::scenarios::checker::Conclusion;
-use crate::supervisor::{ClusterName, LaunchRequest, UserCommand, escape, sweep};
+use crate::supervisor::{LaunchRequest, UserCommand, escape, sweep};
 
 const PARTITIONS: u32 = 3;
 const SPINNER_FRAME: Duration = Duration::from_millis(100);
@@ -234,15 +233,11 @@ impl Args {
             .has(Capability::OwnSettings)
             .then_some(defaults::LIKE_KAFKA);
         Ok(LaunchRequest {
-            nodes: Some(options.nodes.unwrap_or_else(|| engine.default_nodes())),
-            ports: options.ports(PlanPolicy::Random),
             settings: options.settings(&engine, slow_failover)?,
-            kafka_ports: options.kafka_ports,
-            timeout: engine.ready_within(),
-            engine: Some(engine),
+
             client_links: true,
             direct_clients: true,
-            ..LaunchRequest::ephemeral(ClusterName::unique("run"))
+            ..options.ephemeral(engine)
         })
     }
 

@@ -95,7 +95,7 @@ fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
         }
         return Ok(chosen.into_iter().map(|entry| entry.name).collect());
     }
-    // `--wipe` deletes data, so it acts only on the cluster that the user named, or on `dev`.
+    // `--wipe` deletes data, so it acts only on the cluster that the user named, or on the default one.
     let cluster = if args.wipe {
         args.cluster.named()?
     } else {

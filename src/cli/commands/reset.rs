@@ -44,6 +44,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let project = Project::load(
         project_file(args, &cluster, &spec)?,
         Some(spec.engine.name()),
+        &spec.settings,
     )?;
     let mut warnings = block_on(async {
         let (setup, handle) = (
@@ -80,13 +81,16 @@ fn project_file(
 ) -> Result<Option<PathBuf>, Failure> {
     let (own, here) = (project::file_of(&cluster.name), environment::project_file());
     if spec.ephemeral {
-        return Ok(own.or(here));
+        return Ok(own);
     }
-    if here.is_none() && !args.cluster.is_given() {
+    if (own.is_none() || own != here) && !args.cluster.is_given() {
         return Err(Failure::new(
             Exit::Precondition,
             "PRECONDITION",
-            "there is no chronik.toml in this directory or above",
+            format!(
+                "cluster {} was not set up from a chronik.toml in this directory or above",
+                cluster.name
+            ),
         )
         .hint(format!(
             "chronik-dev reset --cluster {} deletes all data of that cluster",

@@ -24,12 +24,11 @@ use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::progress::describe;
 use crate::model::{Capability, ClusterSpec, Engine, defaults};
-use crate::ports::PlanPolicy;
 use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
 use crate::scenarios::checker::Conclusion;
 use crate::supervisor::{
-    ClusterDir, ClusterEvent, ClusterHandle, ClusterName, Fault, LaunchRequest, ProcessGroup,
-    ServiceFault, StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, sweep,
+    ClusterDir, ClusterEvent, ClusterHandle, Fault, LaunchRequest, ProcessGroup, ServiceFault,
+    StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, sweep,
 };
 
 /// Success, SIGINT and SIGTERM. The signals are the usual ways to end a service.
@@ -140,14 +139,10 @@ impl Args {
         self.check_faults(&engine, nodes)?;
         let like = self.like.and_then(|like| like.setting(printer, &engine));
         Ok(LaunchRequest {
-            nodes: Some(nodes),
-            ports: options.ports(PlanPolicy::Random),
             settings: options.settings(&engine, like)?,
-            kafka_ports: options.kafka_ports,
-            timeout: engine.ready_within(),
-            engine: Some(engine),
+
             client_links: !self.faults.is_empty() || self.verdict.are_given(),
-            ..LaunchRequest::ephemeral(ClusterName::unique("run"))
+            ..options.ephemeral(engine)
         })
     }
 

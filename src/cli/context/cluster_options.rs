@@ -8,6 +8,7 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::Failure;
 use crate::model::{Capability, ClusterSpec, Engine, Settings, defaults};
 use crate::ports::PlanPolicy;
+use crate::supervisor::{ClusterName, LaunchRequest};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClusterOptions {
@@ -36,10 +37,28 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
+    /// The request for the ephemeral cluster of `run` or `crash-test`, without its settings.
+    pub fn ephemeral(&self, engine: Engine) -> LaunchRequest {
+        LaunchRequest {
+            nodes: Some(self.nodes.unwrap_or_else(|| engine.default_nodes())),
+            ports: self.ports(PlanPolicy::Random),
+            kafka_ports: self.kafka_ports.clone(),
+            timeout: engine.ready_within(),
+            engine: Some(engine),
+            ..LaunchRequest::ephemeral(ClusterName::unique("run"))
+        }
+    }
+
     /// Loads the project file (`chronik.toml`), or returns an empty project if there is none. Fails if the file is
     /// unreadable or invalid.
     pub fn project(&self) -> Result<Project, Failure> {
-        Project::load(environment::project_file(), self.engine.engine.as_deref())
+        // Invalid settings are reported later, when the engine is known.
+        let overrides = self.settings(&Engine::Own, None).unwrap_or_default();
+        Project::load(
+            environment::project_file(),
+            self.engine.engine.as_deref(),
+            &overrides,
+        )
     }
 
     /// Returns a copy of these options in which unset values come from the project file. Command-line options and

@@ -14,13 +14,13 @@ pub const PROJECT_FILE: &str = "chronik.toml";
 /// The user's preference for color; see <https://no-color.org> and
 /// <https://bixense.com/clicolors>.
 pub fn color() -> ColorChoice {
-    if set("NO_COLOR").is_some() {
+    if variable("NO_COLOR").is_some() {
         return ColorChoice::Never;
     }
-    if set("CLICOLOR_FORCE").is_some_and(|value| value != "0") {
+    if variable("CLICOLOR_FORCE").is_some_and(|value| value != "0") {
         return ColorChoice::Always;
     }
-    if dumb_terminal() || set("CLICOLOR").is_some_and(|value| value == "0") {
+    if dumb_terminal() || variable("CLICOLOR").is_some_and(|value| value == "0") {
         return ColorChoice::Never;
     }
     ColorChoice::Auto
@@ -28,7 +28,7 @@ pub fn color() -> ColorChoice {
 
 /// Whether the terminal does not support control codes.
 pub fn dumb_terminal() -> bool {
-    set("TERM").is_some_and(|value| value == "dumb")
+    variable("TERM").is_some_and(|value| value == "dumb")
 }
 
 /// Parent directory of this user's clusters: `XDG_DATA_HOME` or `~/.local/share`. Falls back to a directory in
@@ -66,13 +66,13 @@ fn can_hold_clusters(data_home: &Path) -> bool {
 
 /// The cluster name for a command without `--cluster`: `CHRONIK_CLUSTER`, or else `dev`.
 pub fn default_cluster() -> String {
-    set("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
+    variable("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
 }
 
 /// Returns the path of the project file: the value of `CHRONIK_PROJECT`, or else the nearest `chronik.toml` in or above
 /// the working directory. Returns `None` if no file is found, or if `CHRONIK_PROJECT=none` disables the lookup.
 pub fn project_file() -> Option<PathBuf> {
-    match set("CHRONIK_PROJECT") {
+    match variable("CHRONIK_PROJECT") {
         Some(name) if name == "none" => None,
         Some(name) => Some(std::fs::canonicalize(&name).unwrap_or(name.into())),
         None => std::env::current_dir()
@@ -85,20 +85,21 @@ pub fn project_file() -> Option<PathBuf> {
 
 /// Whether `cluster` was created by a `chronik-dev run` that is an ancestor of this process.
 pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
-    set(RUN_CLUSTERS).is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
+    variable(RUN_CLUSTERS)
+        .is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
 }
 
 /// Returns the name and value of the environment variable that tells a child process which clusters `chronik-dev run`
 /// has created. The value lists `cluster` and the clusters of any enclosing `run` commands. [`is_cluster_of_run`] reads
 /// it.
 pub fn with_cluster_of_run(cluster: &str) -> (&'static str, String) {
-    let outer = set(RUN_CLUSTERS).map(|names| names + " ");
+    let outer = variable(RUN_CLUSTERS).map(|names| names + " ");
     (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
 }
 
 /// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`. `None` if it is not set.
 pub fn cluster_dir() -> Option<PathBuf> {
-    set("CHRONIK_DATA_DIR").map(PathBuf::from)
+    variable("CHRONIK_DATA_DIR").map(PathBuf::from)
 }
 
 /// The per-user runtime directory `XDG_RUNTIME_DIR`. `None` if it is unset, relative or not a directory.
@@ -116,36 +117,31 @@ pub fn temp_dir() -> PathBuf {
 
 /// Name of the login shell, such as `fish`. `None` if `SHELL` is not set.
 pub fn shell() -> Option<String> {
-    let shell = set("SHELL")?;
+    let shell = variable("SHELL")?;
     let name = Path::new(&shell).file_name()?;
     Some(name.to_string_lossy().into_owned())
 }
 
 /// The path in the environment variable `key`, such as `KAFKA_HOME`. `None` if it is not set.
 pub fn directory(key: &str) -> Option<PathBuf> {
-    set(key).map(PathBuf::from)
-}
-
-/// Returns the value of the environment variable `key`, or `None` if it is unset or empty.
-pub fn variable(key: &str) -> Option<String> {
-    set(key)
+    variable(key).map(PathBuf::from)
 }
 
 /// The directories in `PATH`.
 pub fn program_dirs() -> Vec<PathBuf> {
-    std::env::split_paths(&set("PATH").unwrap_or_default()).collect()
+    std::env::split_paths(&variable("PATH").unwrap_or_default()).collect()
 }
 
 /// A directory from an environment variable. The XDG specification says to ignore relative paths.
 fn absolute(key: &str) -> Option<PathBuf> {
-    set(key)
+    variable(key)
         .map(PathBuf::from)
         .filter(|path| path.is_absolute())
 }
 
 /// The cluster settings in the environment variable `CHRONIK_SET`, unparsed. Empty if the variable is not set.
 pub fn settings() -> String {
-    set("CHRONIK_SET").unwrap_or_default()
+    variable("CHRONIK_SET").unwrap_or_default()
 }
 
 /// Makes clap treat empty environment variables as unset. CI templates often leave variables empty.
@@ -159,7 +155,8 @@ pub fn without_empty_variables(command: clap::Command) -> clap::Command {
     command.mut_subcommands(without_empty_variables)
 }
 
+/// The value of an environment variable; `None` if it is unset or empty.
 #[expect(clippy::disallowed_methods, reason = "this is the one file that reads")]
-fn set(key: &str) -> Option<String> {
+pub fn variable(key: &str) -> Option<String> {
     std::env::var(key).ok().filter(|value| !value.is_empty())
 }

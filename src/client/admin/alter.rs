@@ -58,7 +58,7 @@ impl Admin {
         Ok(())
     }
 
-    async fn alter_resource(
+    pub(super) async fn alter_resource(
         &self,
         resource_type: i8,
         name: &str,

@@ -42,8 +42,9 @@ pub const BROKER: &[ConfigKey] = &[
     boolean(
         "delete.topic.enable",
         Text("true"),
-        "Whether topics can be deleted.",
-    ),
+        "Whether topics can be deleted. Unlike in Kafka it is dynamic, so that `reset` works.",
+    )
+    .dynamic(),
     int(
         "election.delay.ms",
         Text("0"),

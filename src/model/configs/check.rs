@@ -109,7 +109,10 @@ impl ConfigTable {
             Some(row) if row.accepted.accepts(value) => Ok(ConfigEffect::Ignored(row.reason)),
             Some(row) => Err(ConfigError::Unsupported {
                 name: name.to_owned(),
-                reason: row.reason,
+                reason: match row.accepted {
+                    super::AllowedValues::Plaintext => "SASL and TLS are not supported",
+                    _ => row.reason,
+                },
             }),
             None => Err(ConfigError::Unknown {
                 noun: self.noun,

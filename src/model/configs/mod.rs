@@ -75,6 +75,8 @@ pub enum AllowedValues {
     Fraction,
     #[cfg(feature = "planted-bugs")]
     PlantedBug,
+    /// Listeners or protocols without SASL and TLS.
+    Plaintext,
     Anything,
 }
 
@@ -97,6 +99,7 @@ impl AllowedValues {
                 .is_ok_and(|number| (0.0..=1.0).contains(&number)),
             #[cfg(feature = "planted-bugs")]
             Self::PlantedBug => super::Bug::named(value).is_some(),
+            Self::Plaintext => !(value.contains("SASL") || value.contains("SSL")),
             Self::Anything => true,
         }
     }
@@ -113,6 +116,7 @@ impl AllowedValues {
             Self::Fraction => "a fraction from 0 to 1".to_owned(),
             #[cfg(feature = "planted-bugs")]
             Self::PlantedBug => format!("a planted bug: {}", super::Bug::names().join(", ")),
+            Self::Plaintext => "without SASL and SSL".to_owned(),
             Self::Anything => "any text".to_owned(),
         }
     }
@@ -296,6 +300,13 @@ pub struct DynamicConfigs<'a> {
 }
 
 impl<'a> DynamicConfigs<'a> {
+    /// The value of a boolean broker config; `None` if it was not set while the brokers run.
+    pub fn flag(self, name: &str) -> Option<bool> {
+        self.values(name)
+            .next()
+            .map(|(_, value)| value.eq_ignore_ascii_case("true"))
+    }
+
     fn values(self, name: &str) -> impl Iterator<Item = (ConfigSource, &'a String)> {
         let value = |configs: Option<&'a BTreeMap<String, String>>| configs?.get(name);
         let broker = value(self.broker).map(|value| (ConfigSource::DynamicBroker, value));

@@ -123,10 +123,15 @@ pub const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
         reason: "quotas are not supported",
     },
     UnappliedConfigs {
-        names: "advertised.host.name advertised.listeners advertised.port broker.id broker.id.generation.enable \
+        names: "advertised.listeners listeners security.inter.broker.protocol",
+        accepted: AllowedValues::Plaintext,
+        reason: "chronik-dev assigns ids, addresses and directories",
+    },
+    UnappliedConfigs {
+        names: "advertised.host.name advertised.port broker.id broker.id.generation.enable \
             control.plane.listener.name controller.listener.names cordoned.log.dirs early.start.listeners host.name \
-            inter.broker.listener.name listener.security.protocol.map listeners log.dir log.dirs metadata.log.dir \
-            node.id port process.roles reserved.broker.max.id security.inter.broker.protocol",
+            inter.broker.listener.name listener.security.protocol.map log.dir log.dirs metadata.log.dir \
+            node.id port process.roles reserved.broker.max.id",
         accepted: Anything,
         reason: "chronik-dev assigns ids, addresses and directories",
     },

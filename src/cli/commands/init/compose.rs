@@ -1,6 +1,8 @@
 //! Finds the Kafka brokers and topics in a compose file.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -9,7 +11,7 @@ use regex::{Captures, Regex};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::import::{BrokerProperties, ImportedSetup, is_known};
+use super::import::{BrokerProperties, ImportedSetup};
 use crate::cli::output::environment;
 use crate::client::admin::NewTopic;
 
@@ -29,6 +31,8 @@ const BROKER_KEYS: [&str; 4] = [
     "advertised.host.name",
     "process.roles",
 ];
+/// The bitnami image's own variables for SASL and TLS.
+const IMAGE_SECURITY: [&str; 4] = ["client.user", "client.password", "certificate.", "tls."];
 /// Compose allows defaults within defaults, but real files nest them once or twice.
 const NESTED_DEFAULTS: usize = 4;
 
@@ -102,7 +106,7 @@ impl ComposeReader<'_> {
         let mut topics = created_by_script(&script);
         topics.extend(declared_topics(&variables));
         let is_broker = BROKER_KEYS.iter().any(|key| properties.contains_key(*key))
-            || BROKER_IMAGES.contains(&image) && script.is_empty()
+            || BROKER_IMAGES.contains(&image) && (script.is_empty() || !service.ports.is_null())
             || script.contains("kafka-server-start");
         if properties
             .get("process.roles")
@@ -117,15 +121,18 @@ impl ComposeReader<'_> {
             let ports: BTreeMap<_, _> = items(&service.ports)
                 .filter_map(|port| self.published(port))
                 .collect();
+            for name in properties
+                .extract_if(.., |name, _| {
+                    IMAGE_SECURITY.iter().any(|prefix| name.starts_with(prefix))
+                })
+                .map(|(name, _)| name)
+            {
+                self.setup
+                    .not_supported
+                    .add(&name, "SASL and TLS are not supported");
+            }
             self.setup
                 .add_broker(&properties, |port| ports.get(&port).copied());
-            for name in variables.keys().filter(|name| {
-                setting_name(name).is_none() && !name.starts_with("KAFKA_CREATE_TOPICS")
-            }) {
-                self.setup
-                    .not_needed
-                    .add(name, "not a setting of Apache Kafka");
-            }
         } else if !topics.is_empty() {
             self.setup.not_needed.add(label, "`up` creates the topics");
         } else if image.contains("zookeeper") || script.contains("zookeeper-server-start") {
@@ -145,7 +152,9 @@ impl ComposeReader<'_> {
     fn environment(&mut self, service: &ComposeService) -> Variables {
         let mut all = Variables::new();
         for file in items(&service.env_file) {
-            all.extend(self.read_beside(&self.text(file.get("path").unwrap_or(file))));
+            all.extend(
+                self.read_beside(&self.text(file.get("path").unwrap_or(file)), read_variables),
+            );
         }
         match &service.environment {
             Value::Object(map) => all.extend(
@@ -164,12 +173,19 @@ impl ComposeReader<'_> {
         volume
             .as_ref()
             .and_then(|volume| volume.split_once(':'))
-            .map(|(source, _)| self.read_beside(source))
+            .map(|(source, _)| {
+                self.read_beside(source, |path| {
+                    Ok(java_properties::read(File::open(path)?)
+                        .map_err(io::Error::other)?
+                        .into_iter()
+                        .collect())
+                })
+            })
             .unwrap_or_default()
     }
 
-    fn read_beside(&mut self, name: &str) -> Variables {
-        read_variables(&self.directory.join(name)).unwrap_or_else(|error| {
+    fn read_beside(&mut self, name: &str, read: fn(&Path) -> io::Result<Variables>) -> Variables {
+        read(&self.directory.join(name)).unwrap_or_else(|error| {
             self.setup
                 .warnings
                 .insert(format!("cannot read {name}: {error}"));
@@ -258,7 +274,7 @@ fn setting_name(variable: &str) -> Option<String> {
             .replace("...", "-")
             .replace("..", "_"),
     )
-    .filter(|name| is_known(name))
+    .filter(|name| !name.starts_with("create.topics"))
 }
 
 fn properties(variables: &Variables, script: &str) -> BrokerProperties {

@@ -5,9 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::client::admin::NewTopic;
-use crate::model::configs::{ConfigEffect, ConfigError, check_setting, check_topic_config};
+use crate::model::configs::{
+    AllowedValues, ConfigEffect, ConfigError, check_setting, check_topic_config,
+};
 use crate::model::defaults;
 use crate::protocol::topic::valid_name;
+
+/// A name that is further from every setting belongs to the image or to a plugin.
+const MAX_TYPOS: usize = 2;
 
 /// The configs of one broker, by Kafka's names.
 pub type BrokerProperties = BTreeMap<String, String>;
@@ -81,8 +86,7 @@ impl ImportedSetup {
         self.nodes += 1;
         let port = self.client_port(properties, on_host);
         self.ports.extend(port.filter(|port| {
-            (1..=u16::MAX - defaults::WILDCARD_PORT_OFFSET).contains(port)
-                && !self.ports.contains(port)
+            (1..=defaults::MAX_KAFKA_PORT).contains(port) && !self.ports.contains(port)
         }));
         for (name, value) in properties {
             let value = value.trim();
@@ -191,6 +195,13 @@ impl ImportedSetup {
                 return true;
             }
             Err(ConfigError::Unsupported { reason, .. }) => self.not_supported.add(name, reason),
+            Err(ConfigError::Unknown {
+                nearest: Some(nearest),
+                ..
+            }) if strsim::damerau_levenshtein(name, nearest) <= MAX_TYPOS => {
+                self.warnings
+                    .insert(format!("Kafka ignores {name}; did you mean {nearest}?"));
+            }
             Err(ConfigError::Unknown { .. }) => {
                 self.not_needed.add(name, "not a setting of Apache Kafka");
             }
@@ -224,7 +235,7 @@ impl ImportedSetup {
                 continue;
             }
             let protocol = protocols.get(listener.name).unwrap_or(&listener.name);
-            let is_secured = protocol.contains("SASL") || protocol.contains("SSL");
+            let is_secured = !AllowedValues::Plaintext.accepts(protocol);
             if is_secured {
                 self.not_supported.add(
                     &format!("listener {}", listener.name),
@@ -255,7 +266,7 @@ impl ImportedSetup {
 }
 
 /// Whether `name` is a broker setting.
-pub fn is_known(name: &str) -> bool {
+fn is_known(name: &str) -> bool {
     !matches!(check_setting(name, ""), Err(ConfigError::Unknown { .. }))
 }
 

@@ -37,7 +37,10 @@ pub enum LineFormat {
 
 /// kcat separates with `=`, and rpk with `:`.
 fn header(text: &str) -> Result<Header, &'static str> {
-    let (key, value) = text.split_once(['=', ':']).ok_or("expected KEY=VALUE")?;
+    let (key, value) = text
+        .split_once('=')
+        .or(text.split_once(':'))
+        .ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned().into(), Some(value.to_owned().into())))
 }
 

@@ -23,7 +23,7 @@ use crate::model::configs::{
 use crate::model::engine::BUILT_IN;
 use crate::model::{Engine, Settings, defaults};
 use crate::protocol::topic::valid_name;
-use crate::scenarios::application::rule::Rule;
+use crate::scenarios::application::rule::{Rule, Side};
 use crate::supervisor::ClusterName;
 
 #[derive(Default, Deserialize)]
@@ -108,7 +108,7 @@ impl ProjectFile {
 
     /// Parses and validates this `chronik.toml`. Its settings must be valid for `engine`, or for the engine named in
     /// the file if `engine` is `None`. Fails with the line of the first mistake.
-    pub fn parse(mut self, engine: Option<&str>) -> Result<Project, Failure> {
+    pub fn parse(mut self, engine: Option<&str>, overrides: &Settings) -> Result<Project, Failure> {
         let keys: FileKeys = self.keys()?;
         self.checks_configs = engine
             .or(keys.engine.as_deref())
@@ -156,6 +156,7 @@ impl ProjectFile {
             // Only a setting of another engine can fail here, and the checks of seeds do not need it.
             drop(all_settings.set(key, value));
         }
+        all_settings.extend(overrides);
         for (name, keys) in &keys.topics {
             let topic = self.topic(name, keys, project.nodes)?;
             if let Some(path) = &keys.seed {
@@ -199,7 +200,7 @@ impl ProjectFile {
     }
 
     fn check_ports(&self, keys: &FileKeys) -> Result<(), Failure> {
-        let highest = u16::MAX - defaults::WILDCARD_PORT_OFFSET;
+        let highest = defaults::MAX_KAFKA_PORT;
         let valid: BTreeSet<_> = keys
             .ports
             .iter()
@@ -307,14 +308,15 @@ impl ProjectFile {
     }
 
     fn rule(&self, text: &str) -> Result<Rule, Failure> {
-        let prefix = if text.contains("exec:") {
-            self.command("expect", "")?
-        } else {
-            String::new()
-        };
-        text.replace("exec:", &format!("exec:{prefix}"))
+        let mut rule: Rule = text
             .parse()
-            .map_err(|error| self.mistake(&["crash-test", "expect"], error))
+            .map_err(|error| self.mistake(&["crash-test", "expect"], error))?;
+        for side in std::iter::once(&mut rule.input).chain(&mut rule.outputs) {
+            if let Side::Command(command) = side {
+                *command = self.command("expect", command)?;
+            }
+        }
+        Ok(rule)
     }
 
     /// Makes a shell command run in the file's directory.
@@ -325,7 +327,7 @@ impl ProjectFile {
         }
         let directory = self.directory().to_string_lossy();
         Ok(format!(
-            "cd {} && {text}",
+            "cd {} || exit; {text}",
             shlex::try_quote(&directory).expect("a path has no NUL")
         ))
     }
@@ -443,7 +445,10 @@ mod tests {
             ("[topics.a.config]\n'retention.ms' = 'x'", 2, "at least -1"),
             ("nodes = 3\nports = [9092]", 2, "one for each node"),
         ] {
-            let message = foreign_file(text).parse(None).unwrap_err().message;
+            let message = foreign_file(text)
+                .parse(None, &Settings::DEFAULTS)
+                .unwrap_err()
+                .message;
             assert!(
                 message.contains(&format!("line {line}:")) && message.ends_with(ending),
                 "{message}"
@@ -459,17 +464,20 @@ mod tests {
             "crash-test.feed_command = 'x'",
             "crash-test.expect = ['a -> exec:x']",
         ] {
-            let message = foreign_file(text).parse(None).unwrap_err().message;
+            let message = foreign_file(text)
+                .parse(None, &Settings::DEFAULTS)
+                .unwrap_err()
+                .message;
             assert!(message.ends_with("may not run commands"), "{message}");
             ProjectFile {
                 is_trusted: true,
                 ..foreign_file(text)
             }
-            .parse(None)
+            .parse(None, &Settings::DEFAULTS)
             .unwrap();
         }
         foreign_file("crash-test.expect = ['a -> b']")
-            .parse(None)
+            .parse(None, &Settings::DEFAULTS)
             .unwrap();
     }
 }

@@ -14,6 +14,7 @@ use super::cluster::user_dirs;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::client::admin::NewTopic;
+use crate::model::Settings;
 use crate::scenarios::application::rule::Rule;
 use crate::supervisor::{ClusterName, find};
 
@@ -43,10 +44,16 @@ impl Project {
     /// Loads the project file at `path`, and the seed records that it names for its topics. Returns an empty project if
     /// `path` is `None`. Validates the settings for `engine`, or for the file's own engine if that is `None`. Fails if
     /// a file is unreadable or invalid.
-    pub fn load(path: Option<PathBuf>, engine: Option<&str>) -> Result<Self, Failure> {
+    ///
+    /// Seeds are checked against the settings of the file, with `overrides` on top.
+    pub fn load(
+        path: Option<PathBuf>,
+        engine: Option<&str>,
+        overrides: &Settings,
+    ) -> Result<Self, Failure> {
         path.map_or_else(
             || Ok(Self::default()),
-            |path| ProjectFile::read(path)?.parse(engine),
+            |path| ProjectFile::read(path)?.parse(engine, overrides),
         )
     }
 }

@@ -63,6 +63,15 @@ impl Seed {
             }
             records.push(record);
         }
+        // The copy of a topic with other partitions must put each key where later records of that key will go.
+        if records.iter().filter_map(|record| record.partition).max() != Some(partitions - 1) {
+            for record in records
+                .iter_mut()
+                .filter(|record| record.is_copy && record.key.is_some())
+            {
+                record.partition = None;
+            }
+        }
         let oldest = records.iter().filter_map(|record| record.timestamp).min();
         Ok(Self {
             records,
@@ -101,6 +110,13 @@ impl Seed {
                         .await? as usize
                 }
             };
+            // Retention or the user has deleted the records that would show how far the earlier attempt came.
+            if attempt == SeedAttempt::Resumed
+                && next == 0
+                && admin.range(topic, partition).await?.start > 0
+            {
+                return Ok(());
+            }
             while next < records.len() {
                 let batch = self.first_batch(&records[next..]).producer(
                     state.producer_id,

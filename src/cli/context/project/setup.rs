@@ -71,6 +71,7 @@ impl<'a> ProjectSetup<'a> {
     /// change or do not answer.
     pub async fn apply(mut self) -> Result<Vec<String>, Failure> {
         self.state.seeds = self.dir.project_state()?.seeds;
+        self.dir.save_project_state(&self.state)?;
         let before = self
             .target
             .admin("list the topics", async |admin| Ok(admin.view.clone()))
@@ -82,18 +83,23 @@ impl<'a> ProjectSetup<'a> {
     /// consumer groups and dynamic configs, and then recreates the project's topics and seed records.
     ///
     /// Returns warnings for the user. Fails if the brokers reject a change or do not respond.
-    pub async fn reset(self) -> Result<Vec<String>, Failure> {
+    pub async fn reset(mut self) -> Result<Vec<String>, Failure> {
         let target = &self.target;
         target
             .admin("delete the topics", ClusterAdmin::delete_all_topics)
             .await?;
-        target
+        let active = target
             .admin("delete the groups", async |admin| {
+                admin.delete_dynamic_configs().await?;
                 admin.abort_transactions().await?;
-                admin.delete_all_groups().await?;
-                admin.delete_dynamic_configs().await
+                admin.delete_all_groups().await
             })
             .await?;
+        self.warnings.extend(active.iter().map(|group| {
+            format!(
+                "group {group:?} had members; a consumer that still runs may keep its old position"
+            )
+        }));
         self.add_missing(&[]).await
     }
 
@@ -108,11 +114,8 @@ impl<'a> ProjectSetup<'a> {
                 .await?;
             let view = self.create_topics().await?;
             let mut attempts = BTreeMap::new();
-            for topic in view
-                .topics
-                .iter()
-                .filter(|topic| self.project.topics.contains_key(&topic.name))
-            {
+            for name in self.project.topics.keys() {
+                let topic = view.topic(name).ok_or_else(|| self.target.no_topic(name))?;
                 self.compare(topic);
                 if let Some(attempt) = self.plan_seed(topic, older_topics, producer).await? {
                     attempts.insert(topic.name.as_str(), Cell::new(attempt));
@@ -124,7 +127,7 @@ impl<'a> ProjectSetup<'a> {
         Ok(self.warnings)
     }
 
-    async fn create_topics(&self) -> Result<ClusterView, Failure> {
+    async fn create_topics(&mut self) -> Result<ClusterView, Failure> {
         let topics: Vec<_> = self
             .project
             .topics
@@ -143,12 +146,23 @@ impl<'a> ProjectSetup<'a> {
             bootstrap::wait_for_topic(&self.target.brokers, &topic.name).await;
         }
         // Even a new topic may differ, because a running client may have auto-created it first.
-        self.target
+        let (view, rejections) = self
+            .target
             .admin("change the topics", async |admin| {
-                try_join_all(topics.iter().map(|topic| alter(admin, topic))).await?;
-                Ok(admin.view.clone())
+                let changes = topics
+                    .iter()
+                    .map(async |topic| match alter(admin, topic).await {
+                        Err(error) if !error.is_retriable() => {
+                            Ok(Some(format!("cannot change topic {}: {error}", topic.name)))
+                        }
+                        result => result.map(|()| None),
+                    });
+                let rejections = try_join_all(changes).await?;
+                Ok((admin.controller().await?.metadata(None).await?, rejections))
             })
-            .await
+            .await?;
+        self.warnings.extend(rejections.into_iter().flatten());
+        Ok(view)
     }
 
     /// `--nodes` may have made the cluster smaller than the file expects.
@@ -212,10 +226,7 @@ impl<'a> ProjectSetup<'a> {
                 return Ok((!state.is_complete).then_some(SeedAttempt::Resumed));
             }
             _ if !is_older || self.is_unused(name).await? => {
-                let partitions = self.project.topics[name]
-                    .partitions
-                    .unwrap_or(0)
-                    .max(topic.partitions.len() as u32);
+                let partitions = topic.partitions.len() as u32;
                 self.state.seeds.insert(
                     name.clone(),
                     SeedState {

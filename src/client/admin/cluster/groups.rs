@@ -133,20 +133,24 @@ impl ClusterAdmin {
         }
     }
 
-    /// Deletes all consumer groups, after removing their members. Skips a group if a consumer rejoins it between these
-    /// two steps. Fails if a coordinator is unavailable.
-    pub async fn delete_all_groups(&self) -> Result<(), CallError> {
+    /// Removes the members of all consumer groups, and deletes the groups. Returns the names of those that had members,
+    /// because a running consumer joins again. Fails if a coordinator is unavailable.
+    pub async fn delete_all_groups(&self) -> Result<BTreeSet<String>, CallError> {
+        let mut active = BTreeSet::new();
         for name in self.group_names().await? {
             let coordinator = self.coordinator(&name).await?;
             for member in coordinator.member_ids(&name).await? {
                 coordinator.remove_member(&name, member).await?;
+                active.insert(name.clone());
             }
             match self.delete_group(&name).await {
-                Err(error) if error.code() == Some(ErrorCode::NON_EMPTY_GROUP) => {}
+                Err(error) if error.code() == Some(ErrorCode::NON_EMPTY_GROUP) => {
+                    drop(active.insert(name))
+                }
                 result => result?,
             }
         }
-        Ok(())
+        Ok(active)
     }
 
     async fn group_names(&self) -> Result<BTreeSet<String>, CallError> {

@@ -8,10 +8,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, ListTransactionsRequest};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
+use super::configs::BROKER;
 use super::{Admin, ClusterView, CoordinatorOf, NewTopic, TopicView, topic_name};
 use crate::client::bootstrap::{self, BootstrapError};
 use crate::client::transactions::init_request;
@@ -76,20 +78,20 @@ impl BrokerAddresses {
         })
     }
 
-    /// Runs `work` until it succeeds, with fresh cluster metadata for each attempt. Gives up and returns the last error
-    /// if it is not retriable, or if the time `limit` has passed.
+    /// Runs `work` until it succeeds, each time with new metadata. Fails on an error that is not retriable, or if
+    /// errors last longer than `limit`.
     pub async fn retry<T>(
         &self,
         limit: Duration,
         work: impl AsyncFn(&ClusterAdmin) -> Result<T, CallError>,
     ) -> Result<T, CallError> {
-        let deadline = Instant::now() + limit;
+        let mut deadline = None;
         loop {
             match async { work(&self.connect().await?).await }.await {
                 Err(error)
                     if (error.is_retriable()
                         || error.code() == Some(ErrorCode::CONCURRENT_TRANSACTIONS))
-                        && Instant::now() < deadline =>
+                        && Instant::now() < *deadline.get_or_insert(Instant::now() + limit) =>
                 {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
@@ -127,11 +129,7 @@ impl ClusterAdmin {
     }
 
     /// Creates those of the topics that do not exist, with one request. Fails if the controller rejects one.
-    pub async fn create_missing(&self, mut topics: Vec<NewTopic>) -> Result<(), CallError> {
-        topics.retain(|topic| self.view.topic(&topic.name).is_none());
-        if topics.is_empty() {
-            return Ok(());
-        }
+    pub async fn create_missing(&self, topics: Vec<NewTopic>) -> Result<(), CallError> {
         let controller = self.controller().await?;
         let request = CreateTopicsRequest::default()
             .with_topics(topics.into_iter().map(NewTopic::into_request).collect())
@@ -154,7 +152,21 @@ impl ClusterAdmin {
         let request = DeleteTopicsRequest::default()
             .with_topic_names(names.collect())
             .with_timeout_ms(controller.timeout_ms());
-        let results = controller.call(request).await?.responses;
+        let mut results = controller.call(request.clone()).await?.responses;
+        if results
+            .iter()
+            .any(|result| result.error_code == ResponseError::TopicDeletionDisabled.code())
+        {
+            // Only our own nodes allow this change. `delete_dynamic_configs` takes it back.
+            controller
+                .alter_resource(
+                    BROKER,
+                    "",
+                    [("delete.topic.enable".into(), Some("true".into()))],
+                )
+                .await?;
+            results = controller.call(request).await?.responses;
+        }
         results.iter().try_for_each(|result| {
             controller.check(result.error_code, result.error_message.as_ref())
         })

@@ -35,7 +35,13 @@ pub async fn handle(
     request: &DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let requested = requested(version, request);
-    if !cx.cluster.spec().settings.can_delete_topics() {
+    let spec = cx.cluster.spec();
+    let dynamic = cx
+        .cluster
+        .image()
+        .dynamic_configs(spec.node)
+        .flag("delete.topic.enable");
+    if !dynamic.unwrap_or(spec.settings.can_delete_topics()) {
         let error = ApiError::new(
             ResponseError::TopicDeletionDisabled,
             "delete.topic.enable is false",

@@ -17,6 +17,8 @@ use crate::client::{CallError, ErrorCode};
 use crate::protocol::records::Record;
 
 const PAGE_RECORDS: usize = 50;
+/// As many as the live tail keeps.
+const TAIL_RECORDS: usize = 500;
 /// A page shows this many bytes of a record, so that large ones do not freeze the browser.
 const SHOWN_BYTES: usize = 64 << 10;
 const SHOWN_HEADERS: usize = 100;
@@ -32,21 +34,37 @@ pub struct RecordsQuery {
     before: String,
 }
 
-/// Serves the browser page's record list: the topic's last 50 records between the offsets in `query`, newest first. The
+/// Serves the browser page's record list: the topic's last records between the offsets in `query`, newest first. The
 /// response also has each partition's offset range. Its HTTP status is 404 for an unknown topic, and 503 while a
 /// partition has no leader.
 pub async fn records(State(api): State<SearchApi>, Query(query): Query<RecordsQuery>) -> Response {
-    respond(async {
-let admin = connect(&api).await?;
-let ranges = admin.ranges(&query.topic, query.partition).await?;
-let (mut wanted, from, before) = (ranges.clone(), offsets(&query.from), offsets(&query.before));
-for (partition, range) in &mut wanted {
-range.start = range.start.max(from.get(partition).copied().unwrap_or(0));
-range.end = range.end.min(before.get(partition).copied().unwrap_or(i64::MAX)); }
-let records = admin.last_records(&query.topic, &wanted, PAGE_RECORDS).await?;
-let is_full = records.len() == PAGE_RECORDS;
-let records: Value = records.into_iter().map(|(partition, record)| shortened(partition, record)).collect();
-Ok(json!({ "id": admin.topic(&query.topic)?.id, "ranges": ranges, "records": records, "full": is_full })) }.await)
+    respond(read_page(&api, &query).await)
+}
+
+async fn read_page(api: &SearchApi, query: &RecordsQuery) -> Result<Value, CallError> {
+    let admin = connect(api).await?;
+    let ranges = admin.ranges(&query.topic, query.partition).await?;
+    let (mut wanted, from, before) = (ranges.clone(), offsets(&query.from), offsets(&query.before));
+    for (partition, range) in &mut wanted {
+        range.start = range.start.max(from.get(partition).copied().unwrap_or(0));
+        range.end = range
+            .end
+            .min(before.get(partition).copied().unwrap_or(i64::MAX));
+    }
+    let count = if from.is_empty() {
+        PAGE_RECORDS
+    } else {
+        TAIL_RECORDS
+    };
+    let records = admin.last_records(&query.topic, &wanted, count).await?;
+    let is_full = records.len() == count;
+    let records: Value = records
+        .into_iter()
+        .map(|(partition, record)| shortened(partition, record))
+        .collect();
+    Ok(
+        json!({ "id": admin.topic(&query.topic)?.id, "ranges": ranges, "records": records, "full": is_full }),
+    )
 }
 
 /// Responds with all consumer groups and their lag. The status is 503 while a coordinator is unavailable.

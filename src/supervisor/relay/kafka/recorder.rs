@@ -91,6 +91,7 @@ impl TrafficRecorder {
         self.committed.clear();
     }
 
+    /// Returns a copy of the client traffic recorded so far, stamped with the current time.
     pub fn snapshot(&self) -> Traffic {
         Traffic {
             now: self.now(),

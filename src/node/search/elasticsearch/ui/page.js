@@ -40,6 +40,7 @@ async function fetchJson(path, options) {
   if (!response.ok) {
     const error = new Error(body && body.error ? body.error.reason : `the node answered ${response.status}`);
     error.answered = true;
+    error.status = response.status;
     throw error;
   }
   return body;
@@ -51,7 +52,7 @@ async function fetchFromCluster(path) {
   try {
     return await fetchJson(origin + path, { signal: AbortSignal.timeout(4000) });
   } catch (error) {
-    if (!error.answered && state.origin === origin) {
+    if (error.status !== 404 && state.origin === origin) {
       state.origin = state.origins[state.origins.indexOf(origin) + 1] || "";
     }
     throw error;

@@ -105,12 +105,12 @@ impl InputRecord {
         })
     }
 
-    /// Chooses this record's partition in a topic with `partitions` partitions. Uses the partition that the record
-    /// names, or else the hash of its key. A record with neither is assigned round-robin by `number`, its position in
-    /// the input.
+    /// Chooses this record's partition: the one that the record names, or else one by the hash of its key, or else
+    /// round-robin. `number` is the record's position in the input, and `partitions` is the topic's partition count.
     ///
-    /// A named partition that does not exist is returned unchanged, unless the record is output of the `consume`
-    /// command. In that case it is ignored, because the source topic may have had more partitions.
+    /// The result is out of range if the record names a partition that does not exist. Only records copied from the
+    /// output of `consume` fall back to the key or round-robin then, because their source topic may have had more
+    /// partitions.
     pub fn choose_partition(&self, number: u64, partitions: u32) -> u32 {
         match (self.partition, &self.key) {
             (Some(partition), _) if partition < partitions || !self.is_copy => partition,

@@ -91,9 +91,10 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Returns the settings to store when a cluster is created: the current default of `num.partitions`, if `engine`
-    /// supports chronik-dev's settings. It must be stored, because a cluster without it gets the default of earlier
-    /// chronik-dev versions.
+    /// Returns the settings to store with a new cluster: `num.partitions` with its current default. A cluster that does
+    /// not store this setting gets an older default, for backward compatibility.
+    ///
+    /// The result is empty if `engine` does not support chronik-dev's settings.
     pub fn of_new_cluster(engine: &Engine) -> Self {
         let partitions = (
             "num.partitions".to_owned(),

@@ -82,9 +82,9 @@ pub struct DataDirLock {
     _lock: Flock<File>,
 }
 
-/// Locks the data directory, and checks that it belongs to this node of this cluster. Stores the ids
-/// of the node and the cluster in a new directory. Fails if the directory is in use, belongs to
-/// another node or cluster, or cannot be read or written.
+/// Locks the data directory, and checks that the node id and cluster id stored there match `spec`. On first use,
+/// creates the directory and stores these ids. Fails if the directory is in use, belongs to another node or cluster, or
+/// cannot be read or written.
 pub async fn lock_data_dir(spec: &NodeSpec) -> Result<DataDirLock, FatalError> {
     let dir = &spec.data_dir;
     let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);

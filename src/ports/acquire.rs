@@ -33,8 +33,9 @@ pub struct AcquiredPorts {
     pub moved_by: u16,
 }
 
-/// Finds and leases the ports of a new cluster. `policy` selects the base ports to try. Fails if the node count or a
-/// port is out of range, two services would share a port, or each attempt finds a port in use.
+/// Finds and reserves the ports of a new cluster. By default they are numbered from one base port, and `policy` selects
+/// the base ports to try. Fails if the node count or a port is out of range, two listeners would share a port, or every
+/// attempt finds a port in use.
 pub fn acquire(
     locks: &PortLocks,
     nodes: usize,

@@ -74,11 +74,11 @@ impl PortLease {
         &self.plan
     }
 
-    /// Reserves a port on `ip` for each node's Kafka relay, and returns the ports. Fails if a port is taken or `ip` is
-    /// not a local address.
+    /// Reserves a port on `ip` for each node's Kafka relay, and returns the ports in node order. Fails if a port is
+    /// taken or `ip` is not a local address.
     ///
-    /// A relay gets the same port number as its node, except on the two addresses where they would collide. On
-    /// 127.0.0.1 it gets any free port, and on 0.0.0.0 the node's port plus `WILDCARD_PORT_OFFSET`.
+    /// A relay normally uses the number of its node's Kafka port. The node itself occupies that port on loopback, so a
+    /// relay on 127.0.0.1 gets any free port, and a relay on 0.0.0.0 adds `WILDCARD_PORT_OFFSET`.
     pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
         let ports = self.plan.0.iter().map(|node| {
             let wanted = match ip {

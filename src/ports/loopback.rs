@@ -76,10 +76,8 @@ pub fn families_of(service: Service, available: &[Family]) -> &[Family] {
     }
 }
 
-/// Binds a node's listener on a port that the supervisor has reserved, or that is free.
-///
-/// Must be called within a tokio runtime. Only processes of the supervisor's user can bind a reserved port.
-/// Fails if the port is taken.
+/// Binds a node's TCP listener to `port` on the loopback address. Fails unless the port is free, or reserved by a
+/// supervisor that runs as the same user. Must be called within a tokio runtime.
 pub fn bind_listener(port: u16, family: Family) -> Result<TcpListener, BindError> {
     bind_address(family.address(port))
 }
@@ -182,11 +180,8 @@ fn socket(family: Family) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Waits for a connection on any of `listeners`. After an error, such as a lack of file descriptors, it pauses and
-/// retries.
-///
-/// Closing a connection frees a descriptor, so the caller should then drop this future and call again to skip the
-/// pause.
+/// Accepts the next connection on any of `listeners`, and returns it with the peer's address. After an error, such as a
+/// lack of file descriptors, pauses and retries. It is safe to cancel this call and repeat it, which skips the pause.
 pub async fn accept(listeners: &[TcpListener]) -> (TcpStream, SocketAddr) {
     loop {
         let accepted = std::future::poll_fn(|cx| {

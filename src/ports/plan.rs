@@ -119,10 +119,11 @@ impl PortLayout {
     }
 }
 
-/// Assigns ports to a cluster of `nodes` nodes. Node i gets the Kafka port `base` + 100·(i-1). The ports of its other
-/// services follow in the order of [`Service::ALL`].
+/// Assigns ports to a cluster whose node count is `nodes`. By default, node i gets the Kafka port `base` + 100·(i-1),
+/// and its other services follow in the order of [`Service::ALL`]. `layout` selects the services, and can override the
+/// Kafka ports.
 ///
-/// Fails on an invalid node count, a base that is 0 or too high, or a port that two services would share.
+/// Fails if the node count is invalid, `base` is 0, a port would be out of range, or two services would share a port.
 pub fn plan(nodes: usize, base: u16, layout: &PortLayout) -> Result<PortPlan, PlanError> {
     let highest_base = highest_base(nodes)?;
     if base == 0 {

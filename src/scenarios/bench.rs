@@ -145,7 +145,7 @@ impl Bench {
     /// Runs the benchmark: produces the planned records and returns the measurements. Calls `progress` with interim
     /// results. Fails if the warm-up fails, or the producer rejects a record.
     ///
-    /// If the future is dropped early, only [`Bench::clean_up`] may be called afterward.
+    /// Dropping the future early leaves records in flight, so call only [`Bench::clean_up`] afterward.
     pub async fn run(
         &mut self,
         mut progress: impl FnMut(Progress),

@@ -34,7 +34,8 @@ pub fn sync_times(dir: &Path) -> io::Result<Vec<Duration>> {
     Ok(samples)
 }
 
-/// The time of one 4 KiB overwrite with fdatasync. Blocks. Fails if the write or the sync fails.
+/// Measures disk sync latency: overwrites the first 4 KiB of `file`, calls fdatasync, and returns how long both took.
+/// Blocks the thread. Fails if the write or the sync fails.
 pub fn sync_once(file: &File) -> io::Result<Duration> {
     let begun = Instant::now();
     file.write_all_at(&BLOCK, 0)?;

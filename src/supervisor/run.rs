@@ -71,8 +71,8 @@ where
     })
 }
 
-/// Starts the cluster that `request` describes, and supervises it until it stops. `launcher` is a future that completes
-/// when the launching process exits, which also stops the cluster.
+/// Starts the cluster that `request` describes, and supervises it until it stops. The caller passes a `launcher` future
+/// that completes when the launching process exits; the supervisor then stops the cluster.
 ///
 /// Fails if the signal handlers, the cluster's directory, the ports or the relays cannot be set up. Also fails if a
 /// temporary cluster's directory cannot be removed after the stop.

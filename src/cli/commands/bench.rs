@@ -61,8 +61,8 @@ pub fn acks_words() -> impl TypedValueParser<Value = Acks> {
     })
 }
 
-/// Runs the `bench` command. Fails if over 1 GiB would be in flight, the topic cannot be set up, or a message
-/// is not acked.
+/// Runs the `bench` command, which measures produce throughput and latency. Fails if `--in-flight` times `--size`
+/// exceeds 1 GiB, the topic cannot be set up, or a record is not acked.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if u64::from(args.in_flight) * u64::from(args.size) > MAX_IN_FLIGHT_BYTES {
         return Err(Failure::usage(

@@ -46,9 +46,10 @@ enum ContainerAddress {
 }
 
 impl Timing {
-    /// Returns the `key=value` setting for `--like kafka`, which gives the built-in engine Apache Kafka's timing.
-    /// `None` for any other engine. Warns that the option has no effect if the engine is neither the built-in one nor
-    /// Kafka itself.
+    /// Returns the `key=value` setting that implements `--like kafka`: it makes failovers as slow as in Apache Kafka.
+    ///
+    /// Only the built-in engine has this setting, so the result is `None` for the others. For those, also prints a
+    /// warning, except for Apache Kafka, which already has that timing.
     pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
         if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {

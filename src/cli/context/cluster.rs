@@ -24,8 +24,11 @@ pub struct ClusterNameArgs {
 }
 
 impl ClusterNameArgs {
-    /// Returns the cluster named by `--cluster`, or else by the project file. Without either, returns `dev`, or the
-    /// only running cluster if `dev` does not exist. Fails if the project file gives no usable name.
+    /// Returns the cluster that a command acts on: the one named by `--cluster`, or else by `chronik.toml`. Fails if
+    /// that file is needed and yields no valid name.
+    ///
+    /// Without the option and the file, the default is `dev`. If `dev` does not exist and exactly one cluster is
+    /// running, returns that cluster and tells the user through `printer`.
     pub fn choose(&self, printer: &Printer) -> Result<Cluster, Failure> {
         let named = self.named()?;
         if self.is_given()
@@ -87,8 +90,9 @@ impl Cluster {
         Ok(locate(&user_dirs(), &self.name)?)
     }
 
-    /// Fails if `data_dir` is given and the cluster is stored elsewhere. Ephemeral clusters always pass,
-    /// because the user does not choose their directory.
+    /// Checks that the cluster is stored in `data_dir`, the directory that the user specified, and fails if it is
+    /// stored elsewhere. Passes if `data_dir` is `None`. A temporary cluster also passes, because the user does not
+    /// choose its directory.
     pub fn require_in(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
         let Some((named, dir)) =
             data_dir.and_then(|named| Some((named, find(&user_dirs(), &self.name)?)))
@@ -135,8 +139,8 @@ impl Cluster {
         Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command("up -d"))
     }
 
-    /// Loads the cluster's configuration and checks that its broker implementation supports `capability`. Fails if
-    /// either step does. The error for a missing capability names the subcommand `command`.
+    /// Loads the cluster's configuration. Fails if it cannot be loaded, or if the cluster's engine lacks `capability`.
+    /// `command` is the name of the CLI command that needs the capability, for the error message.
     pub fn spec_with(&self, capability: Capability, command: &str) -> Result<ClusterSpec, Failure> {
         let spec = self.spec()?;
         if spec.engine.has(capability) {

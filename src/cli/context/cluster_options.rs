@@ -37,7 +37,8 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// The request for the ephemeral cluster of `run` or `crash-test`, without its settings.
+    /// Builds the request to launch the temporary cluster of `run` or `crash-test`. The caller must still add the
+    /// broker settings from [`Self::settings`].
     pub fn ephemeral(&self, engine: Engine) -> LaunchRequest {
         LaunchRequest {
             nodes: Some(self.nodes.unwrap_or_else(|| engine.default_nodes())),
@@ -111,8 +112,9 @@ impl ClusterOptions {
         })
     }
 
-    /// Fails if `--nodes`, `--port-base` or `--set` differs from the running cluster's `spec`. If the spec is
-    /// unknown (`None`), any of these options is an error.
+    /// Checks that `--nodes`, `--port-base` and `--set` match `spec`, the configuration of the running cluster. Fails
+    /// if one of them differs. If the configuration is unknown (`None`), they cannot be compared, so giving any of them
+    /// is an error.
     pub fn check_against(&self, spec: Option<&ClusterSpec>) -> Result<(), Failure> {
         let has_settings = |spec: &ClusterSpec| {
             let asked = self.settings(&spec.engine, None);

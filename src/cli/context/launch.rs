@@ -84,8 +84,11 @@ pub struct ReadyCluster {
 }
 
 impl ReadyCluster {
-    /// Applies the project file to a started cluster, and adds the elapsed time to the startup time in `status`. Does
-    /// neither while the cluster lacks a majority of its nodes. Fails if the brokers reject a change or do not answer.
+    /// Sets up a started cluster as the project file (`chronik.toml`) describes, for example by creating its topics.
+    /// The time this takes is added to the startup time in `status`.
+    ///
+    /// Skips the setup while the cluster lacks a majority of its nodes. Fails if the brokers reject a change or do not
+    /// respond.
     pub async fn set_up(mut status: ClusterStatus, project: &Project) -> Result<Self, Failure> {
         let mut warnings = Vec::new();
         if project.path.is_some() && has_majority(&status) {

@@ -53,8 +53,7 @@ impl TargetArgs {
     /// Returns the broker addresses given by `--bootstrap`, or else those of the cluster named by `--cluster` (default
     /// `dev`). Fails if `--bootstrap` is invalid or that cluster is not running.
     ///
-    /// Use this for commands that delete data, because [`Self::resolve`] may pick another cluster if `dev` does not
-    /// exist.
+    /// Unlike [`Self::resolve`], this never falls back to another cluster, so use it for commands that delete data.
     pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
         match self.bootstrap {
             Some(_) => self.resolve(printer).await,
@@ -172,8 +171,8 @@ impl Target {
         with_facts(failure, reasons).hint(self.start_hint(reasons))
     }
 
-    /// Whether the target is a chronik-dev cluster whose supervisor is not running. If only the
-    /// nodes are down, the cluster is not stopped.
+    /// Whether the target is a chronik-dev cluster whose supervisor is not running. Returns false while the supervisor
+    /// runs, even if all nodes are down.
     pub fn is_stopped(&self) -> bool {
         self.cluster.as_ref().is_some_and(Cluster::is_stopped)
     }
@@ -296,8 +295,9 @@ impl Target {
         }
     }
 
-    /// Builds the command line `chronik-dev WORDS` with the option that selects this cluster. `words` must be a
-    /// subcommand that accepts `--bootstrap`.
+    /// Returns a `chronik-dev` command line that targets this cluster. `words` is the subcommand with its arguments,
+    /// such as `topic list`. It must accept `--bootstrap`, which is appended if the cluster is known only by its
+    /// addresses.
     pub fn command(&self, words: &str) -> String {
         if let Some(cluster) = &self.cluster {
             return cluster.command(words);

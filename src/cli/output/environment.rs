@@ -107,8 +107,8 @@ pub fn runtime_dir() -> Option<PathBuf> {
     absolute("XDG_RUNTIME_DIR").filter(|path| path.is_dir())
 }
 
-/// Parent directory of ephemeral clusters. A relative `TMPDIR` is ignored, because a supervisor has
-/// another working directory.
+/// Returns the system's temporary directory, which holds the data of temporary clusters. Returns `/tmp` if `TMPDIR` is
+/// a relative path, because the supervisor runs in another working directory and would resolve it differently.
 pub fn temp_dir() -> PathBuf {
     Some(std::env::temp_dir())
         .filter(|path| path.is_absolute())

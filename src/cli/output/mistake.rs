@@ -10,8 +10,8 @@ use crate::supervisor::escape;
 /// An error shows this many characters of a line.
 const SHOWN_CHARS: usize = 120;
 
-/// Builds a usage error for the mistake `what` in the file `path`. The error quotes the text `line` and its line
-/// `number`, which counts from 1.
+/// Builds a usage error that quotes a faulty line of the file at `path`. `number` is the line number, from 1. `line` is
+/// the line's text, and `what` describes the mistake.
 pub fn at_line(path: &Path, number: usize, line: &str, what: impl Display) -> Failure {
     let shown: String = line.trim_end().chars().take(SHOWN_CHARS).collect();
     Failure::usage(format!(

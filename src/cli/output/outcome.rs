@@ -210,7 +210,8 @@ impl Failure {
         self
     }
 
-    /// Sets `data` of the JSON output: the results that are known in spite of the failure.
+    /// Attaches the results that the command obtained despite this failure. They appear in the `data` field of the JSON
+    /// output.
     pub fn with_data(mut self, data: Value) -> Self {
         self.data = Box::new(data);
         self

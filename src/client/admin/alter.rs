@@ -40,8 +40,9 @@ impl Admin {
         self.alter_resource(TOPIC, topic, configs).await
     }
 
-    /// Deletes the dynamic broker configs, which are those set at runtime. `broker` is the id of the connected broker,
-    /// or empty for the cluster-wide defaults. Fails if no valid response arrives or the broker returns an error code.
+    /// Deletes the broker configs that were set at runtime. To delete those of the connected broker, pass its id as
+    /// `broker`. To delete the cluster-wide ones, pass an empty string. Fails if no valid response arrives or the
+    /// broker rejects a request.
     pub async fn delete_dynamic_configs(&self, broker: &str) -> Result<(), CallError> {
         let mut configs = self.configs(BROKER, broker).await?;
         configs.retain(|config| config.source == ConfigSource::DynamicBroker);

@@ -135,8 +135,9 @@ fn skip_user_data(bytes: &mut Bytes, torn: MalformedMessage) -> Result<(), Malfo
     Ok(())
 }
 
-/// Returns the assignment of each member id, given each topic's partition count. As in Kafka's `RangeAssignor`,
-/// the first members get one more partition each if the count does not divide evenly.
+/// Assigns partitions to consumer group members like Kafka's `RangeAssignor`, and returns the assignments by member id.
+/// `partitions` has each topic's partition count. If a topic does not divide evenly among its subscribers, those with
+/// the lowest member ids get one extra partition.
 pub fn range(
     members: &Subscriptions,
     partitions: &BTreeMap<String, u32>,
@@ -164,10 +165,10 @@ pub fn range(
     shares
 }
 
-/// Keeps other group members from getting the partitions `kept` of `topic`, which the member `owner` still holds.
-/// Removes them from the other members' entries in `shares`, the new assignments by member id.
+/// Removes the partitions that `owner` still holds from the new assignments of all other consumer group members. A
+/// cooperative rebalance (KIP-429) may reassign a partition only after its owner has revoked it.
 ///
-/// A cooperative rebalance (KIP-429) may reassign a partition only after its owner has revoked it.
+/// `kept` lists those partitions of `topic`. `shares` maps each member id to its new assignment.
 pub fn withhold(
     shares: &mut BTreeMap<String, MemberAssignment>,
     owner: &str,

@@ -48,7 +48,8 @@ pub struct OpenBatch {
 }
 
 impl OpenBatch {
-    /// Adds `record` to the batch. `at` is the time at which the record was scheduled to be sent.
+    /// Adds `record` to the batch. `at` is the time at which the record was due to be sent; its latency is measured
+    /// from then.
     pub fn push(&mut self, record: NewRecord<'_>, at: Instant) {
         self.builder.push(
             record.timestamp.unwrap_or_else(now_ms),
@@ -83,9 +84,9 @@ impl OpenBatch {
         self.due.first().map(|one| one.at)
     }
 
-    /// Encodes the collected records as a batch, and leaves `self` empty. `first` is the position of the batch's first
-    /// record among all records queued for the partition. `identity` is the producer's id and epoch, paired with the
-    /// batch's base sequence; `None` without idempotence.
+    /// Encodes the collected records as a batch, and leaves `self` empty. `first` is the number of records that were
+    /// queued for the partition before this batch. `identity` is (producer id and epoch, base sequence), or `None` if
+    /// the producer is not idempotent.
     pub fn seal(&mut self, first: u64, identity: Option<(ProducerIdentity, i32)>) -> SealedBatch {
         let filled = std::mem::take(self);
         let records = filled.records();

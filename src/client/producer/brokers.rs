@@ -62,7 +62,8 @@ impl Brokers {
         }
     }
 
-    /// Picks a broker round-robin, preferring those that have not failed in the last second.
+    /// Picks the broker to ask for metadata or a producer id. Rotates through the brokers, preferring those that have
+    /// not failed in the last second.
     pub fn next_to_ask(&mut self, now: Instant) -> SocketAddr {
         let trusted = |(_, failed): &(SocketAddr, Option<Instant>)| {
             failed.is_none_or(|at| now.duration_since(at) > SUSPICION)
@@ -120,8 +121,8 @@ impl Brokers {
         Some((known.addr, known.generation))
     }
 
-    /// Stores the new connection `wire` to `broker`, or marks the broker as disconnected if `wire` is `None`.
-    /// `generation` is the number of the connection attempt. The result of an outdated attempt is ignored.
+    /// Records the result of an attempt to connect to `broker`. `wire` is the new connection, or `None` if the attempt
+    /// failed. `generation` is the attempt's number; the result is ignored unless that is the broker's current attempt.
     pub fn dialed(&mut self, broker: NodeId, generation: u64, wire: Option<Connection>) {
         if let Some(known) = self.known.get_mut(&broker)
             && known.generation == generation

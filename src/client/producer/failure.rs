@@ -85,8 +85,8 @@ impl Producer {
         }));
     }
 
-    /// Handles the loss of the broker connection with the id `flight`. Closes it, and records `error` as a failed
-    /// attempt for each of `batch_refs`, the batches that were sent on it.
+    /// Closes a broken broker connection, and records a failed attempt with `error` for each batch that was sent on it.
+    /// `flight` identifies the connection, and `batch_refs` the batches.
     pub fn lost(&mut self, flight: ConnectionId, batch_refs: &[BatchRef], error: &ClientError) {
         let (broker, generation) = flight;
         self.brokers.disconnect(broker, generation);

@@ -93,8 +93,9 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Creates a producer: asks the bootstrap brokers in turn for the topic and a producer id. Fails if none
-    /// provides them within `deadline`, and at once if the list is empty or the topic does not exist.
+    /// Creates a producer by asking the bootstrap brokers, one after another, for the topic's metadata and a producer
+    /// id. Fails if no broker provides them within `deadline`. Fails without retrying if `settings.bootstrap` is empty
+    /// or the topic does not exist.
     pub async fn open(settings: ProducerSettings, deadline: Duration) -> Result<Self, OpenError> {
         let give_up = Instant::now() + deadline;
         let mut brokers = Brokers::new(&settings.bootstrap);

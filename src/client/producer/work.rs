@@ -119,8 +119,8 @@ pub fn dialing(
     })
 }
 
-/// Returns a future that waits until `after`, then requests the metadata of `topic` from the broker at `addr`. The
-/// future yields the metadata, or the error if the request fails.
+/// Returns a future that requests the metadata of `topic` from the broker at `addr`, and yields the metadata or the
+/// error. `after` is the earliest time at which to send the request.
 pub fn refreshing(addr: SocketAddr, topic: String, after: Instant) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(after.into()).await;

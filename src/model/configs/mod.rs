@@ -300,7 +300,7 @@ pub struct DynamicConfigs<'a> {
 }
 
 impl<'a> DynamicConfigs<'a> {
-    /// The value of a boolean broker config; `None` if it was not set while the brokers run.
+    /// The value that was set at runtime for the boolean broker config `name`; `None` if there is no such value.
     pub fn flag(self, name: &str) -> Option<bool> {
         self.values(name)
             .next()
@@ -362,8 +362,8 @@ impl ConfigLayers<'_> {
         topic.into_iter().chain(dynamic).chain([setting]).collect()
     }
 
-    /// Returns the synonyms of `key` for a DescribeConfigs response (KIP-226): its value at each level that sets it,
-    /// such as topic, broker and the broker's default.
+    /// Returns the value of the config `key` at each level that sets it, such as the topic, the broker or the default.
+    /// DescribeConfigs responses call these values synonyms (KIP-226).
     pub fn synonyms(&self, key: &ConfigKey) -> Vec<ConfigValue> {
         let mut values = self.values(key);
         let has_default = self.topic.is_none() || key.has_broker_default;

@@ -12,7 +12,8 @@ pub struct UnappliedConfigs {
 }
 
 impl UnappliedConfigs {
-    /// Whether `name` is one of these configs, or begins with one of their prefixes.
+    /// Whether `name` is in this list of Kafka configs that the broker does not apply. A list entry that ends in `*`
+    /// matches every name that starts with the text before the `*`.
     pub fn contains(&self, name: &str) -> bool {
         self.names.split(' ').any(|known| {
             known

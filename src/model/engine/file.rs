@@ -253,7 +253,8 @@ impl EngineFile {
         Ok(file)
     }
 
-    /// Whether any template in this configuration file for an external broker contains `placeholder`.
+    /// Whether any template in this engine definition, such as the broker's command line, has a placeholder with the
+    /// given name.
     pub fn uses(&self, placeholder: &str) -> bool {
         let entries = self.lists.values().map(|list| &list.each);
         let mut names = self

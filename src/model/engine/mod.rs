@@ -122,8 +122,8 @@ impl Engine {
         self.file().map_or(STOP_GRACE, |file| file.limits.down)
     }
 
-    /// Returns the timeout for client requests. `own` is the timeout for chronik-dev's own brokers. An external engine,
-    /// such as Apache Kafka, may define a longer one.
+    /// Returns the timeout for client requests to this engine. `own` is the timeout that suits chronik-dev's brokers.
+    /// It is returned unless this is an external engine that defines a longer one.
     pub fn request_timeout(&self, own: Duration) -> Duration {
         self.file().map_or(own, |file| file.limits.request.max(own))
     }
@@ -133,8 +133,8 @@ impl Engine {
         READY_TIMEOUT.max(self.progress_within())
     }
 
-    /// Returns the longest outage that clients are allowed to see. For an external broker, the limit comes from the
-    /// file that describes it. For the built-in broker, the limit is `own`.
+    /// Returns the longest outage that a test tolerates with this engine. `own` is the limit to return for the built-in
+    /// engine. Other engines define their limit in their TOML file.
     pub fn outage(&self, own: Duration) -> Duration {
         self.file().map_or(own, |file| file.limits.outage)
     }

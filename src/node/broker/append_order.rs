@@ -13,8 +13,9 @@ impl AppendOrder {
         self.0.as_ref().is_none_or(CancellationToken::is_cancelled)
     }
 
-    /// Queues a produce request behind the earlier ones, so that appends keep the request order. The future yields a
-    /// guard once all earlier requests have enqueued their appends. Later requests wait until that guard is dropped.
+    /// Reserves a produce request's turn to append, so that appends happen in request order. The future yields a guard
+    /// when the previous request's turn has ended. Drop the guard after queuing the appends, to let the next request
+    /// proceed.
     pub fn next_turn(&mut self) -> impl Future<Output = DropGuard> + use<> {
         let own = CancellationToken::new();
         let (previous, guard) = (self.0.replace(own.clone()), own.drop_guard());

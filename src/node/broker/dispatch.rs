@@ -34,6 +34,8 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
+    /// Creates the dispatcher that routes each Kafka request to its handler. `context` is the node state that the
+    /// handlers share, and `groups` serves the consumer group requests.
     pub fn new(context: HandlerContext, groups: GroupCoordinators) -> Self {
         let context = Arc::new(context);
         Self { context, groups }

@@ -81,7 +81,8 @@ impl FrameBuffer {
         self.buffer.get(PREFIX..PREFIX + size)
     }
 
-    /// Removes and returns the next frame of `size` bytes, without its length prefix. Panics if it is incomplete.
+    /// Removes the next frame from the buffer and returns its body. `size` is the body's length in bytes, which
+    /// excludes the length prefix. Panics unless the whole frame is buffered.
     pub fn take(&mut self, size: usize) -> Bytes {
         self.buffer.advance(PREFIX);
         let frame = self.buffer.split_to(size).freeze();

@@ -49,6 +49,8 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// Builds the broker's limits for client connections, such as their number, frame size and timeouts, from
+    /// `settings` and fixed defaults.
     pub fn new(settings: &Settings) -> Self {
         Self {
             connections: settings.max_connections(),
@@ -100,7 +102,8 @@ impl MemoryBudget {
         }
     }
 
-    /// The most bytes that one response should reserve now: a fixed fraction of the free memory.
+    /// Returns the maximum number of bytes that one response should reserve: a quarter of the budget that is currently
+    /// free.
     pub fn share(&self) -> usize {
         self.kilobytes.available_permits() / SHARES * 1024
     }

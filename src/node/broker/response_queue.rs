@@ -59,8 +59,8 @@ impl ResponseQueue {
         responses.filter_map(|response| response.memory.as_ref())
     }
 
-    /// Writes some of the responses. Cancelling the write neither loses nor repeats data. Fails if
-    /// the connection is broken.
+    /// Sends queued responses with a single write to `writer`; bytes that it does not accept stay queued. Canceling the
+    /// future neither loses nor repeats data. Fails if the connection is broken.
     pub async fn write_to(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let used = self.responses.len().min(SLICES);

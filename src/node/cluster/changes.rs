@@ -29,11 +29,11 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Creates topics, and waits until every live node knows their partition leaders. If `check` is `ValidateOnly`,
-    /// only validates them. Returns each topic's metadata or its error, such as a name that is taken, or
-    /// `RequestTimedOut` after `timeout`.
+    /// only validates the topics. Returns each topic's metadata or error. The error is `RequestTimedOut` if the
+    /// creation takes longer than `timeout`.
     ///
-    /// Before it reuses the name of a deleted topic, waits until that topic rejects writes. Otherwise records meant for
-    /// the new topic could go to the old one and be lost.
+    /// If a new topic has the name of a deleted one, first waits until the deleted topic rejects writes. Otherwise it
+    /// could still receive records meant for the new topic, and lose them.
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
@@ -231,8 +231,9 @@ impl Cluster {
         }
     }
 
-    /// Proposes an encoded metadata command on this node and returns its outcome once it is applied. Fails with
-    /// `NotStored` if this node is not the metadata leader, and with `Unknown` if the entry may still be committed.
+    /// Proposes an encoded metadata command to this node's replica of the metadata Raft group, and returns the outcome
+    /// once the command is applied. Fails with `NotStored` if this node is not the group's leader. Any other failure is
+    /// `Unknown`, which means that the command may still take effect.
     pub async fn propose_here(&self, payload: Bytes) -> Result<MetadataOutcome, ProposeFailure> {
         let group = self.groups.get(GroupId::METADATA);
         let group = group.ok_or(ProposeFailure::NotStored)?;
@@ -293,8 +294,9 @@ impl Cluster {
         replicas.into_iter().map(image).collect()
     }
 
-    /// Returns a replica list for each partition of a new topic, preferring `live` nodes. An argument of `None` selects
-    /// the cluster's default. Fails if the replication factor is 0 or exceeds the number of nodes.
+    /// Chooses the replicas for each partition of a new topic, preferring the nodes in `live`. If `partitions` or
+    /// `replication_factor` is `None`, the cluster's default applies. Fails if the replication factor is 0 or exceeds
+    /// the number of nodes.
     pub fn place(
         &self,
         partitions: Option<u32>,
@@ -369,7 +371,8 @@ fn check_created(topic: &TopicImage, outcome: &MetadataOutcome) -> Result<(), Ap
     }
 }
 
-/// The `InvalidPartitions` error for adding `requested` partitions to a cluster that has `have` and allows `max`.
+/// Builds the `InvalidPartitions` error for a request that exceeds the cluster's partition limit. `requested` is the
+/// number of partitions to add, `have` is the current number, and `max` is the limit.
 pub fn too_many_partitions(requested: usize, have: usize, max: usize) -> ApiError {
     let message = format!(
         "the cluster has {have} partitions and allows {max}; {requested} more are too many \

@@ -12,8 +12,9 @@ use crate::node::link::{Channel, LinkError, PeerMethod};
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Cluster {
-    /// Sends a Kafka request (no length prefix) to `node`, through a peer if necessary, and returns the response.
-    /// `None` if the node is unreachable or the call fails or times out; the request may still have taken effect.
+    /// Sends a Kafka request, encoded without its length prefix, to `node` and returns the response. If `node` is not
+    /// directly reachable, another node forwards the request. Returns `None` if there is no route or the call fails or
+    /// times out; the request may still have taken effect.
     pub async fn call_broker(
         &self,
         node: NodeId,

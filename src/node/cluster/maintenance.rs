@@ -21,10 +21,10 @@ use crate::node::metadata::Command;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs this node's periodic work until shutdown. Once per second, announces Raft leaders to the peers, and increments
-/// `ticks` to wake the replicas' own periodic work.
+/// `ticks` to trigger the replicas' periodic work.
 ///
-/// This node announces itself as the metadata leader only after it has committed the first entry of its term.
-/// `noop_term` holds the latest term whose first entry is committed.
+/// Also announces this node when it becomes the metadata leader, once it has committed the no-op entry that starts its
+/// term. `noop_term` holds the term of the latest committed no-op entry.
 pub async fn run_node_maintenance(
     cluster: Cluster,
     ticks: watch::Sender<u64>,

@@ -30,7 +30,8 @@ const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 /// Checks every second, until shutdown, that this node can reach the metadata leader. A node that loses contact may
 /// have stale metadata, so it rejects appends and transfers its partition leaderships.
 ///
-/// On the metadata leader, this task hands that role to a peer if the peer can reach more nodes.
+/// If this node is itself the metadata leader and a peer can reach more nodes, transfers the metadata leadership to
+/// that peer.
 pub async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
 }

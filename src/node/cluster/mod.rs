@@ -124,6 +124,7 @@ impl Cluster {
         &self.links
     }
 
+    /// The tracker on which to spawn this node's background tasks, such as the search indexer.
     pub fn tasks(&self) -> &TaskTracker {
         &self.tasks
     }

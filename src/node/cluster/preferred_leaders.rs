@@ -31,8 +31,8 @@ const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 /// the replicas elect a leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Hands the partitions that this node leads back to their preferred leaders when possible. Checks every second, until
-/// `leaving` becomes true or the node shuts down.
+/// Once per second, tries to hand the partitions that this node leads back to their preferred leaders. Runs until the
+/// node shuts down; `leaving` signals that the shutdown has begun.
 pub async fn run_preferred_leaders(cluster: Cluster, leaving: watch::Receiver<bool>) {
     let mut ticks = cluster.context.ticks.clone();
     let mut returner = PartitionReturner {

@@ -69,8 +69,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
         self.tasks.wait().await;
     }
 
-    /// Waits until a coordinator on this node has loaded its log or completed an append, so its state may have changed.
-    /// Only one task may wait at a time.
+    /// Waits until the state of a coordinator on this node may have changed, that is, until one has loaded its log or
+    /// completed an append. Each change wakes only one waiter, so call this from a single task.
     pub async fn applied(&self) {
         self.applied.notified().await;
     }
@@ -126,10 +126,10 @@ impl<M: StateMachine> HostedCoordinators<M> {
             .collect()
     }
 
-    /// Returns this node's coordinators. There is one for each local partition replica of their topic,
-    /// `__consumer_offsets` or `__transaction_state`.
+    /// Returns this node's coordinators: one for each local replica of the topic that stores their state
+    /// (`__consumer_offsets` or `__transaction_state`).
     ///
-    /// First starts coordinators for new replicas, and stops those whose replica is gone.
+    /// As a side effect, starts a coordinator for each new replica, and stops coordinators whose replica is gone.
     pub fn all(&self) -> Vec<LocalCoordinator<M>> {
         let mut hosted = self.cluster.hosted();
         hosted.retain(|replica| replica.topic() == self.topic.name);

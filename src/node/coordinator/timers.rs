@@ -17,13 +17,14 @@ impl Timers {
         self.queue.first().map(|(at, _)| *at)
     }
 
-    /// The keys whose deadline is not after `now`.
+    /// Returns the keys (consumer group ids or transactional ids) of the timers that have expired at `now`, earliest
+    /// first. Does not remove the timers.
     pub fn due(&self, now: Instant) -> Vec<String> {
         let due = self.queue.iter().take_while(|(at, _)| *at <= now);
         due.map(|(_, key)| key.clone()).collect()
     }
 
-    /// Replaces the deadline of a key; `None` cancels its timer.
+    /// Sets the deadline of the timer that `key` names, replacing any previous deadline. `None` cancels the timer.
     pub fn arm(&mut self, key: &str, deadline: Option<Instant>) {
         if self.armed.get(key).copied() == deadline {
             return;

@@ -64,8 +64,8 @@ impl GossipSender {
         self.send(peers, message);
     }
 
-    /// Sends `message` to `peers` without waiting for delivery; a failed delivery is not reported. Does nothing if
-    /// `message` is a leader announcement without entries.
+    /// Sends `message` to `peers` without waiting for delivery; a failed delivery is not reported. Sends nothing if
+    /// `message` is an empty list of leaders.
     pub fn send(&self, peers: impl IntoIterator<Item = NodeId>, message: &GossipMessage) {
         if matches!(message, GossipMessage::Leaders(leaders) if leaders.is_empty()) {
             return;

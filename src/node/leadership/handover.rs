@@ -81,8 +81,8 @@ pub async fn move_partitions(groups: &RaftGroups, links: &Links, unfit: &[NodeId
     .await;
 }
 
-/// Transfers leadership of the partition's Raft `group` to the node `to`, and returns whether that succeeded within
-/// `timeout`. On a timeout, this node steps down, so that the voters elect a leader.
+/// Transfers the leadership of a partition's Raft group from this node to another; `to` is the intended leader. Returns
+/// whether this node stopped leading within `timeout`. If not, it steps down, so that the voters elect a leader.
 ///
 /// Do not cancel this future: the partition rejects records until the transfer ends.
 pub async fn move_partition(group: &RaftGroup, to: NodeId, timeout: Duration) -> bool {
@@ -120,9 +120,9 @@ async fn lost_leadership(group: &RaftGroup, timeout: Duration) -> bool {
     tokio::time::timeout(timeout, lost).await.is_ok()
 }
 
-/// Chooses the voter to which this node should transfer leadership; `None` if no voter qualifies. It must be connected,
-/// not shutting down, not in `tried`, and at most [`MAX_LAG`] entries behind. Prefers the partition's assigned replicas
-/// over other voters, then the longest log.
+/// Chooses the Raft voter to which this node should transfer leadership; `None` if no voter qualifies. The voter must
+/// be connected, not shutting down, not in `tried`, and at most [`MAX_LAG`] entries behind. Voters that Kafka clients
+/// see as the partition's replicas rank first, and the longest log breaks ties.
 pub fn next_candidate(group: &RaftGroup, peers: &PeerTable, tried: &[NodeId]) -> Option<NodeId> {
     let end = group.log().state().last.map_or(0, |last| last.index);
     let fit = |node: &NodeId| {

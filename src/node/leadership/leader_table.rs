@@ -35,8 +35,9 @@ impl LeaderInfo {
         self.is_same_process(me, peers) && self.leader.is_some_and(is_up)
     }
 
-    /// Whether the leader has run without a restart since its election. Compares boot ids, which change with each
-    /// process start. False if there is no leader or its current boot id is unknown. `me` identifies this node.
+    /// Whether the leader has run without a restart since its election, judging by its boot id, which changes with each
+    /// process start. The current boot ids come from `me` for this node, and from `peers` for the others. False if
+    /// there is no leader or its current boot id is unknown.
     pub fn is_same_process(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
         let Some(leader) = self.leader else {
             return false;
@@ -90,11 +91,11 @@ impl LeaderTable {
         self.0.borrow().get(&group).map_or(0, |info| info.term)
     }
 
-    /// Returns this node's current leader announcements, so that it can resend them to its peers. `boot` identifies
-    /// this node's process.
+    /// Returns this node's current leader announcements, for resending to its peers. `boot` identifies this node's
+    /// process.
     ///
-    /// The list includes announcements that this node has stepped down. A peer that missed one would wait for the old
-    /// leader forever.
+    /// Step-down announcements are included, because a peer that missed one would keep treating this node as the
+    /// leader.
     pub fn own(&self, boot: BootId) -> Vec<LeaderInfo> {
         let leaders = self.0.borrow();
         let own = leaders.values().filter(|info| info.boot == boot);

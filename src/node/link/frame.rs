@@ -50,7 +50,7 @@ pub fn reply(call: u64, payload: Bytes) -> Frame {
     bare(Kind::Reply, call, payload)
 }
 
-/// Builds the error response to the request with the number `call`.
+/// Builds the frame that responds to a peer's request with `error`. `call` is the id of that request.
 pub fn failure(call: u64, error: &PeerError) -> Frame {
     bare(Kind::Failure, call, super::encode(error))
 }

@@ -93,7 +93,8 @@ impl LocalIdentity {
         }
     }
 
-    /// Encodes this node's handshake message (HELLO) for the peer `to`. `attempt` numbers the connection attempt.
+    /// Encodes this node's handshake message (HELLO) for the peer `to`. `channel` says what the connection is used for.
+    /// `attempt` counts the connection attempts, so that the peer can tell which of two connections is newer.
     pub fn hello(&self, to: NodeId, channel: Channel, attempt: u64) -> Vec<u8> {
         let hello = Hello {
             node: self.node.0,
@@ -107,8 +108,9 @@ impl LocalIdentity {
         hello.encode_to_vec()
     }
 
-    /// Adds a handshake message to the gRPC `metadata` of a request or response. The message identifies this node to
-    /// the peer `to`. `attempt` numbers the connection attempt, to show which of two connections is newer.
+    /// Adds a handshake message, which identifies this node, to the gRPC `metadata` of a request or response. `to` is
+    /// the receiving node, and `channel` says whether the connection carries control or bulk messages. `attempt`
+    /// numbers the connection attempts, to show which of two connections is newer.
     pub fn add_hello(
         &self,
         to: NodeId,
@@ -137,8 +139,9 @@ impl LocalIdentity {
         Ok(hello)
     }
 
-    /// Validates the handshake response of the peer `dialed`, and returns the peer's identity. Fails if the handshake
-    /// data is missing or malformed, has the wrong cluster id or secret, or comes from another node.
+    /// Validates the handshake response in `metadata`, and returns the peer's identity. `dialed` is the node that this
+    /// node meant to connect to. Fails if the response is missing or malformed, has the wrong cluster id or secret, or
+    /// comes from another node.
     pub fn check_response(
         &self,
         dialed: NodeId,

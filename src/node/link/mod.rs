@@ -157,8 +157,8 @@ impl Links {
             .unwrap_or(Err(LinkError::Timeout(to)))
     }
 
-    /// Sends the node `to` a message about the Raft group `group`, and expects no response. Without an open connection
-    /// the message is dropped.
+    /// Sends a peer a message about a Raft group, and expects no response. `method` selects the handler that receives
+    /// `payload` on the peer. The message is dropped if the peer is not connected.
     pub fn send_one_way(&self, to: NodeId, method: PeerMethod, group: GroupId, payload: Bytes) {
         let link = self.state.links.get(&to);
         if let Some(stream) = link.and_then(PeerLink::control) {
@@ -174,8 +174,7 @@ impl Links {
     /// Returns each peer's id, its state, and the milliseconds since a ping or handshake last arrived from it (`None`
     /// if none has).
     ///
-    /// Never holds the locks of the peer table and the failure detector together, because that could deadlock with
-    /// [`SharedLinks`].
+    /// To avoid a deadlock, the implementation must release the peer table's lock before it locks the failure detector.
     pub fn peers_and_silence(&self) -> Vec<(NodeId, PeerState, Option<u64>)> {
         let table = self.state.peers.borrow().clone();
         let detector = self.state.detector();

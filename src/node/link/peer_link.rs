@@ -84,7 +84,8 @@ impl PeerLink {
         settled.ok()?.stream.clone()
     }
 
-    /// Stores the outgoing stream of a channel; `None` marks the channel as disconnected.
+    /// Sets the stream that carries requests to this peer on `channel`: `Control` for small, urgent messages, or `Bulk`
+    /// for large ones. `None` marks the channel as disconnected.
     pub fn set_stream(&self, channel: Channel, stream: Option<Arc<RpcStream>>) {
         match channel {
             Channel::Control => *lock(&self.control) = stream,

@@ -35,8 +35,8 @@ struct FinishedRequest {
 }
 
 impl Session {
-    /// Creates a session that passes a peer's requests to `handler` and its responses to `queue`. The session cancels
-    /// `close` when it ends, which closes the connection.
+    /// Creates a session that serves the requests of `peer` with `handler`, and sends the responses through `queue`.
+    /// When the session ends, it cancels the `close` token to close the connection.
     pub fn new(
         handler: Arc<dyn PeerHandler>,
         peer: PeerHello,

@@ -62,7 +62,8 @@ pub fn client(tasks: TaskSpawner) -> client::conn::http2::Builder<TaskSpawner> {
     builder
 }
 
-/// Returns the HTTP/2 server builder for incoming peer connections. It allows one stream per connection.
+/// Returns the HTTP/2 server builder for connections from other nodes. The server spawns its background tasks on
+/// `tasks`.
 pub fn server(tasks: TaskSpawner) -> server::conn::http2::Builder<TaskSpawner> {
     let mut builder = server::conn::http2::Builder::new(tasks);
     builder

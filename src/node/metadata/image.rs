@@ -82,9 +82,9 @@ impl TopicImage {
             .max(added.map_or(0, |partition| partition.added_at))
     }
 
-    /// Returns the lowest producer id for which this topic has complete producer state. Lower ids were allocated before
-    /// the topic was created or last lost data, so their producers may have had batches acked that the topic does not
-    /// have.
+    /// Returns the first producer id that was allocated after this topic was created, or after its last data loss if it
+    /// had one. The topic's producer state is complete only from this id on. Batches of older producers may have been
+    /// lost, or written to a deleted topic of the same name.
     pub fn first_remembered_producer(&self) -> i64 {
         let losses = self
             .partitions
@@ -137,9 +137,9 @@ pub struct DeletedTopic {
 }
 
 impl MetadataImage {
-    /// Adds the topics that were deleted since the older metadata image `before` to [`Self::recently_deleted`]. They
-    /// stay listed until `now + FENCING_TIMEOUT`, because a node that missed the deletion may commit records to them
-    /// until then.
+    /// Adds the topics that were just deleted to [`Self::recently_deleted`]. `before` is the previous metadata image,
+    /// which still has them. They stay listed until `now + FENCING_TIMEOUT`, because a node that missed the deletion
+    /// may commit records to them until then.
     pub fn note_deletions(&mut self, before: &Self, now: Instant) {
         let is_gone =
             |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);

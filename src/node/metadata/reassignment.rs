@@ -22,8 +22,8 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    /// The nodes that store the partition's log, replicas first. A partition with two replicas may have a third node as
-    /// an extra Raft voter, so that a majority survives one failure.
+    /// The nodes that store the partition's log: its Kafka replicas, followed by the extra Raft voter, if any. An extra
+    /// voter lets a partition with only two replicas keep a majority when one node fails.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.replicas.iter().copied().chain(self.extra_voter)
     }
@@ -64,8 +64,9 @@ impl Reassignment {
 }
 
 impl PartitionImage {
-    /// Returns each node that stores the partition's log, once. The replicas that clients see come first. Any hidden
-    /// Raft voters follow, such as the third voter that lets a partition with two replicas survive the loss of a node.
+    /// Returns the nodes that store the partition's log, without duplicates: first the replicas that Kafka clients see,
+    /// then any extra Raft voters. For example, a partition with two replicas has a third voter, so that it keeps a
+    /// majority when one node fails.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         let extra = self.reassignment.former_extra_voters.iter();
         let extra = extra.chain(&self.extra_voter);

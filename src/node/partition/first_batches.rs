@@ -19,12 +19,12 @@ const RESEND_WINDOW: Duration = Duration::from_secs(10);
 pub struct FirstBatches(HashMap<(i64, i16), (i32, Instant)>);
 
 impl FirstBatches {
-    /// Whether to accept the batch `key` as a producer's first in this partition, although its sequence number is not
-    /// 0.
+    /// Whether a producer that is unknown to this partition may start at a sequence number other than 0. `key`
+    /// identifies its batch.
     ///
-    /// An earlier batch may be missing, so the first call for a producer returns `false`, which makes the producer
-    /// resend its batches in order. For [`RESEND_WINDOW`] after that call, returns `true` for the rejected batch or one
-    /// with a lower sequence number.
+    /// The first attempt returns `false`, because an earlier batch may be missing, and a rejection makes the producer
+    /// resend its batches in order. A retry within [`RESEND_WINDOW`] returns `true` if its sequence number is at most
+    /// the rejected one.
     pub fn may_begin(&mut self, key: &BatchKey, now: Instant) -> bool {
         self.0
             .retain(|_, (_, at)| now.saturating_duration_since(*at) < RESEND_WINDOW);

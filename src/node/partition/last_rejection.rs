@@ -12,9 +12,10 @@ const RETRY_WINDOW: Duration = Duration::from_secs(10);
 pub struct LastRejection(Arc<Mutex<Option<Instant>>>);
 
 impl LastRejection {
-    /// Records now as the time at which this partition last rejected a producer's batch. For `RETRY_WINDOW` afterward,
-    /// a gap in sequence numbers gets a retriable error, because later batches may arrive before the producer resends
-    /// the rejected one.
+    /// Records that this partition has just rejected a producer's batch.
+    ///
+    /// The producer's later batches may arrive before it resends the rejected one. A gap in sequence numbers therefore
+    /// gets a retriable error for the duration of `RETRY_WINDOW`.
     pub fn note(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }

@@ -149,7 +149,8 @@ pub struct Partition {
 
 impl Partition {
     /// Starts the background task of this node's replica of a partition, and returns the handle for appends and reads.
-    /// `group` must already be running. `applied` provides the offsets and producer state from its state machine.
+    /// `group` is the partition's Raft group, which must already be running. `applied` has the offsets and producer
+    /// state that the group's state machine maintains.
     pub fn start(
         topic: Arc<TopicImage>,
         group: Arc<RaftGroup>,
@@ -274,13 +275,13 @@ impl Partition {
         self.offsets.clone()
     }
 
-    /// Appends one record batch that `protocol::records` has validated. Batches get their offsets
-    /// in the order in which the returned futures are first polled.
+    /// Appends one record batch that `protocol::records` has validated. Concurrent appends get their offsets in the
+    /// order in which their futures are first polled. A duplicate of one of the producer's last five batches succeeds
+    /// with the offset of the original batch.
     ///
-    /// Errors: `NotLeaderOrFollower`, `NotEnoughReplicas`, `OutOfOrderSequenceNumber`,
-    /// `InvalidProducerEpoch`, `RequestTimedOut`, `KafkaStorageError`; never `UnknownServerError`,
-    /// after which a Java client duplicates records. A duplicate of one of the producer's last five
-    /// batches succeeds with the offset of the original batch.
+    /// Fails with `NotLeaderOrFollower`, `NotEnoughReplicas`, `OutOfOrderSequenceNumber`, `InvalidProducerEpoch`,
+    /// `RequestTimedOut` or `KafkaStorageError`. Never returns `UnknownServerError`, because that code makes Java
+    /// clients duplicate records.
     pub async fn append(
         &self,
         batch: Bytes,
@@ -421,8 +422,8 @@ impl Partition {
         }
     }
 
-    /// Finds the record below an offset with the largest timestamp (KIP-734). Blocks while it reads
-    /// files. `None` if there is no such record. Fails if the log cannot be read.
+    /// Finds the record with the largest timestamp (KIP-734), among those whose offset is less than `below`. Returns
+    /// `None` if there are no such records. Blocks while it reads files, and fails if the log cannot be read.
     pub fn max_timestamp(&self, below: i64) -> Result<Option<TimestampHit>, ResponseError> {
         let log_start = self.offsets().log_start;
         if log_start >= below {

@@ -70,10 +70,11 @@ impl Partition {
         Ok(())
     }
 
-    /// Captures the producer's transaction state. [`Self::append_in_transaction`] uses the result to detect whether a
-    /// commit or abort marker was written in the meantime.
+    /// Takes a snapshot of the producer's transaction state. Pass it to [`Self::append_in_transaction`], which uses it
+    /// to detect whether the transaction has ended in the meantime.
     ///
-    /// If the transaction is not open on this partition yet, verify it with the coordinator between the two calls.
+    /// If the transaction is not open on this partition yet, first take the snapshot, then verify the transaction with
+    /// its coordinator, and then append.
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         self.producers().transaction_guard(producer_id)
     }

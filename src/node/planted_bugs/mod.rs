@@ -82,6 +82,7 @@ mod enabled {
 pub struct TriggerCounter(AtomicU64);
 
 impl TriggerCounter {
+    /// Creates an event counter, starting at 0, that lets a planted bug trigger on every nth event.
     pub const fn new() -> Self {
         Self(AtomicU64::new(0))
     }
@@ -110,8 +111,8 @@ pub fn acks_as_follower() -> bool {
     planted(Bug::AckAsFollower)
 }
 
-/// Whether the next log append should stay in memory instead of being written to disk. Always false unless the planted
-/// bug `ack-before-sync` is enabled. With that bug, only every thousandth call returns false, which bounds memory use.
+/// Whether the planted bug `ack-before-sync` should keep the next log append in memory instead of writing it to disk.
+/// Always false without that bug. With it, true for 999 of every 1,000 calls; the occasional write bounds memory use.
 pub fn leaves_in_memory() -> bool {
     static APPENDS: TriggerCounter = TriggerCounter::new();
     planted(Bug::AckBeforeSync) && !APPENDS.is_nth(1000)
@@ -138,10 +139,11 @@ pub async fn delay_leader_transfer() {
     }
 }
 
-/// Whether a deliberately planted bug makes the leader ack a new batch without storing it.
+/// Whether a planted bug makes the leader ack a new batch without storing it. `isr` and `replicas` are the partition's
+/// numbers of in-sync replicas and of all replicas.
 ///
-/// That happens during shutdown (`ack-while-leaving`), if the ISR is no majority of the replicas
-/// (`ack-without-majority`), or under a disk quota (`ack-when-full`).
+/// Three bugs do this: `ack-while-leaving` during shutdown, `ack-without-majority` if at most half of the replicas are
+/// in sync, and `ack-when-full` while a disk quota is set.
 pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
     let is_leaving = planted(Bug::AckWhileLeaving) && LEAVING.load(Ordering::Relaxed);
     let is_alone = planted(Bug::AckWithoutMajority) && isr <= replicas / 2;
@@ -158,10 +160,10 @@ pub fn takes_without_bound() -> bool {
     acks_at_append() || leads_alone()
 }
 
-/// Implements the planted bug `serve-before-own-commit`: keeps a follower behind, so that its state is stale if it
-/// becomes the leader. Waits until the records in the Raft entry `data` are three seconds old.
+/// Delays applying the Raft entry `data` until its records are three seconds old, if the planted bug
+/// `serve-before-own-commit` is enabled. A follower then has stale state when it becomes the leader.
 ///
-/// Returns at once if the bug is disabled, or if this node has restarted and so must catch up.
+/// A restarted node is not delayed, so that it can catch up.
 pub async fn before_apply(data: &[u8]) {
     const AGE: Duration = Duration::from_secs(3);
     if planted(Bug::ServeBeforeOwnCommit)
@@ -172,9 +174,9 @@ pub async fn before_apply(data: &[u8]) {
     }
 }
 
-/// Whether the planted bug `late-leader` still makes the newly elected leader of `group` in `term` reject records.
-/// Always false if that bug is not enabled. The bug spares a partition's first leader, so that topic creation is not
-/// delayed.
+/// Whether the leader of `group` must reject records because of the planted bug `late-leader`, which simulates a slow
+/// failover. With that bug enabled, this is true for two seconds from the first call in each `term`. Term 1 is exempt,
+/// so that topic creation is not delayed.
 pub fn is_late(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
@@ -375,8 +377,8 @@ pub fn reported_high_watermark(high_watermark: i64) -> i64 {
     high_watermark
 }
 
-/// Returns the value that the group coordinator loads for the committed offset `offset`. It is normally unchanged. The
-/// deliberately planted bug `group-offset-rewinds` lowers it by up to 10.
+/// Returns `offset` unchanged, unless the planted bug `group-offset-rewinds` is enabled, which lowers it by up to 10.
+/// The group coordinator applies this to the committed offsets that it loads.
 pub fn loaded_offset(offset: i64) -> i64 {
     if planted(Bug::GroupOffsetRewinds) {
         return (offset - 10).max(0);
@@ -411,7 +413,8 @@ pub fn found_metadata(last: Option<u64>) {
     HISTORY.store(last.unwrap_or(0), Ordering::Relaxed);
 }
 
-/// Whether this node has run before. That is assumed if its metadata log had entries beyond index 0 at process start.
+/// Whether this node has run before, judged by whether its metadata log already went beyond its first entry when the
+/// process started.
 pub fn is_restarted() -> bool {
     HISTORY.load(Ordering::Relaxed) > 0
 }
@@ -428,8 +431,8 @@ pub fn stamped_epoch(epoch: i32) -> i32 {
     if planted(Bug::EpochStays) { 1 } else { epoch }
 }
 
-/// Returns the replicas to list for a partition in a Metadata response. If the planted bug `metadata-disagrees` is
-/// active, one node omits the last replica.
+/// Returns the replicas to list for a partition in a Metadata response, normally all of `replicas`. The planted bug
+/// `metadata-disagrees` makes the cluster's last node omit the last replica. `spec` identifies this node.
 pub fn reported_replicas<'a>(spec: &NodeSpec, replicas: &'a [NodeId]) -> &'a [NodeId] {
     match replicas {
         [rest @ .., _] if planted(Bug::MetadataDisagrees) && is_last(spec) => rest,
@@ -464,8 +467,8 @@ impl OffsetPredictor {
         base
     }
 
-    /// Invents a base offset for a batch that a planted bug acks but never writes. Reserves `records` offsets, starting
-    /// at `log_end` or after the offsets already predicted, whichever is higher.
+    /// Invents a base offset for a batch that a planted bug acks but never writes. `records` is the batch's record
+    /// count. The result is `log_end` or the offset after the previously predicted batch, whichever is higher.
     pub fn predict_dropped(&mut self, log_end: i64, records: i64) -> i64 {
         let base = self.next.max(log_end);
         self.next = base + records;

@@ -50,8 +50,8 @@ impl ElectionStats {
 pub struct LastCountedLeader(Option<(u64, NodeId)>);
 
 impl LastCountedLeader {
-    /// Counts a leader change in `stats` if the Raft status `now` shows a new leader, or the same leader in a new term.
-    /// `me` is the id of this node.
+    /// Counts a leader change in `stats` if the Raft group has a leader, and that leader or its term differs from the
+    /// last one counted. `now` is the group's current status, and `me` is the id of this node.
     pub fn see(&mut self, now: RaftStatus, me: NodeId, stats: &ElectionStats) {
         let Some(leader) = now.leader else { return };
         if self.0.replace((now.term, leader)) != Some((now.term, leader)) {

@@ -220,8 +220,8 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
 
 /// Whether the replica on `node` is the only voter in `stored`, its saved Raft membership.
 ///
-/// The voter's member id must match the one in `vote`, the replica's saved vote. The node id is not enough: after a
-/// partition has moved away and back, `stored` may still list the node's former replica.
+/// A sole voter votes for itself, so the replica's saved `vote` must name that voter too. Comparing node ids is not
+/// enough: after a partition has moved away and back, `stored` may still list the node's former replica.
 pub fn is_only_voter(node: NodeId, vote: SavedVote, stored: StoredMembers) -> bool {
     let voters = match stored {
         StoredMembers::Entry(entry) => types::decode_voters(&entry),

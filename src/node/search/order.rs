@@ -22,8 +22,8 @@ pub enum ValueClass {
     Text,
 }
 
-/// Merges the search hits of several partitions in the query's sort order, and returns the first `query.top` hits. Each
-/// element of `found` has a partition's index in the list of searched partitions, and its hits.
+/// Merges the search hits of several partitions in the query's sort order, and returns the first `query.top` hits.
+/// `found` has one pair per partition: (position among the searched partitions, hits).
 pub fn merged(found: Vec<(usize, Vec<Hit>)>, query: &SearchQuery) -> Vec<ShardHit> {
     let mut all: Vec<ShardHit> = found
         .into_iter()

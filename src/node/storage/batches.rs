@@ -34,11 +34,11 @@ pub struct BatchSpan {
     pub header: BatchHeader,
 }
 
-/// Sets the base offset and leader epoch of each batch in a Raft entry's `payload`. Offsets start at `next_offset`, and
-/// the epoch is the term of `at`. `group` is only for error messages.
+/// Sets the base offset and leader epoch of each batch in a Raft entry's `payload`. Offsets start at `next_offset`.
+/// `at` is the entry's position in the log, whose term becomes the leader epoch. `group` is only for error messages.
 ///
-/// Fails if a batch is malformed, or if the term or the record count overflows. Also fails if the leader has already
-/// set a different offset or epoch, which means that the logs have diverged.
+/// Fails if a batch is malformed, or if the term or the record count overflows its 32-bit field. On a follower, also
+/// fails if the leader assigned a different offset or epoch, which means that their logs have diverged.
 pub fn patch_entry(
     payload: Bytes,
     group: GroupId,
@@ -92,7 +92,8 @@ fn patched(payload: Bytes, batches: &[(BatchSpan, i64)], epoch: i32) -> Bytes {
     bytes.freeze()
 }
 
-/// Iterates over the record batches of a payload. Ends with an error at a malformed or truncated batch.
+/// Iterates over the Kafka record batches in a Raft entry's payload. At a malformed or truncated batch, yields an error
+/// and stops.
 pub fn walk(payload: &[u8]) -> impl Iterator<Item = io::Result<BatchSpan>> {
     let mut start = 0;
     std::iter::from_fn(move || {

@@ -5,7 +5,8 @@ use bytes::Bytes;
 /// Begins the data of a clock entry. The data is shorter than any record batch.
 const TAG: [u8; 4] = *b"time";
 
-/// Encodes the payload of a log entry that records the time `now_ms`, in ms since the Unix epoch.
+/// Encodes the payload of a log entry that carries the leader's time, which replicas use to expire producer state.
+/// `now_ms` is in ms since the Unix epoch.
 pub fn encode_clock(now_ms: i64) -> Bytes {
     Bytes::from([&TAG[..], &now_ms.to_be_bytes()].concat())
 }

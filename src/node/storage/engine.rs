@@ -131,6 +131,7 @@ impl StorageContext {
             .expect("no thread panics while it holds the groups")
     }
 
+    /// Locks the statistics that the storage's threads share, so that the caller can read or update them.
     pub fn stats(&self) -> MutexGuard<'_, StorageStats> {
         self.stats.lock().expect("no thread panics while it counts")
     }

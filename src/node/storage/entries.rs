@@ -57,8 +57,9 @@ pub fn from_tail(visible: &VisibleLog, range: Range<u64>, max_bytes: usize) -> C
     }
 }
 
-/// Finds the segment file from which to read the first Raft entry of the index range `range`. `visible` is the log's
-/// current state. Returns `None` if that entry is still in memory or does not exist, or if the range is empty.
+/// Finds the segment file that holds the Raft entry at index `range.start`, and how much of `range` to read from it.
+/// `visible` is the log's current state. Returns `None` if that entry is still in memory or does not exist, or if the
+/// range is empty.
 pub fn on_disk(visible: &VisibleLog, range: &Range<u64>) -> Option<SegmentRange> {
     let segment = *visible.view.segment_of(range.start)?;
     let in_memory = visible.tail.first().unwrap_or(u64::MAX);

@@ -36,7 +36,8 @@ impl EpochTable {
         }
     }
 
-    /// Removes the terms that start after index `last`, or all terms if `last` is `None`.
+    /// Updates this table after a log truncation: removes the leader epochs that start after `last`, the index of the
+    /// last remaining Raft entry. With `None`, removes all epochs.
     pub fn truncate(&mut self, last: Option<u64>) {
         self.0
             .retain(|start| last.is_some_and(|last| start.index <= last));
@@ -57,7 +58,8 @@ impl EpochTable {
     }
 
     /// Finds where a leader epoch ends, as OffsetForLeaderEpoch does (KIP-101, KIP-279). Returns the latest epoch at or
-    /// below `epoch`, and its end offset. The current epoch ends at `log_end`, and no epoch ends before `log_start`.
+    /// below `epoch`, and its end offset. That offset is `log_end` for the current epoch, and is never less than
+    /// `log_start`.
     ///
     /// Returns (-1, -1) if `epoch` is negative or newer than the current one, or if the table is empty.
     pub fn end_of(&self, epoch: i32, log_start: i64, log_end: i64) -> (i32, i64) {
@@ -79,8 +81,8 @@ impl EpochTable {
         (found, higher.offset.max(log_start))
     }
 
-    /// The epoch of the record at `offset`. The offset must be in the log. `None` if it is before the first
-    /// epoch.
+    /// Returns the leader epoch of the record at `offset`, or `None` if the offset precedes every epoch in this table.
+    /// Does not check that the log has such a record.
     pub fn at(&self, offset: i64) -> Option<i32> {
         self.visible()
             .take_while(|start| start.offset <= offset)

@@ -314,8 +314,8 @@ impl GroupLog {
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Whether the log entry `index` is the last one of a segment that takes no more appends. The caller then stores a
-    /// snapshot, because retention can only delete entries that a snapshot covers.
+    /// Whether the log entry at `index` is the last one of a segment that takes no more appends. If so, the caller
+    /// should store a Raft snapshot, because retention can only delete a segment that a snapshot covers.
     pub fn ends_sealed_segment(&self, index: u64) -> bool {
         let segment_bytes = self.shared().segment_bytes;
         self.inner

@@ -29,8 +29,8 @@ impl GroupLog {
         self.inner.lock().log_start()
     }
 
-    /// Raises the log start to `offset`; a lower offset has no effect. The value is kept in memory only. After a
-    /// restart, the state machine restores it from a snapshot.
+    /// Raises the log start offset to `offset`. Does nothing if it is already that high. The new value is not written
+    /// to disk, so the caller must set it again after a restart.
     pub fn raise_log_start(&self, offset: i64) {
         let mut visible = self.inner.lock();
         visible.deleted_before = visible.deleted_before.max(offset);

@@ -125,7 +125,8 @@ impl WriteQueue {
         Ok(())
     }
 
-    /// Waits for operations and returns the next batch. Returns `None` when the storage stops.
+    /// Blocks until queued writes are due, then removes and returns a batch of them for the write-ahead log. Returns
+    /// `None` when the storage stops.
     pub fn take(&self) -> Option<Vec<WriteOp>> {
         let idle = |inner: &mut QueueState| inner.stop.is_none() && !inner.urgent;
         let mut inner = self

@@ -77,9 +77,11 @@ impl GroupLog {
         }
     }
 
-    /// Returns whole batches below offset `below`, starting with the batch that contains `from`: at most
-    /// `max_bytes`, but at least one batch. `from` must be in `log_start..below`. Blocks while it reads
-    /// files, so async callers use [`GroupLog::batches`]. Fails if a segment is damaged or cannot be read.
+    /// Reads whole record batches in the offset range `from..below`, starting with the batch that contains `from`.
+    /// Stays within `max_bytes`, unless the first batch alone is larger. The range must not be empty or begin before
+    /// the log start offset.
+    ///
+    /// Fails if a segment is damaged or cannot be read. Does blocking I/O; async callers use [`GroupLog::batches`].
     pub fn read_batches(&self, from: i64, below: i64, max_bytes: usize) -> io::Result<Bytes> {
         self.reader().batches(from, below, max_bytes)
     }

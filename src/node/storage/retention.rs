@@ -62,9 +62,9 @@ impl GroupLog {
         visible.first_seen = ends.map(seen).collect();
     }
 
-    /// Returns the log end offset if retention should delete every record, because all have expired or
-    /// `limits.retention_bytes` is 0. The leader then makes that offset the log start offset. `None` if any record must
-    /// be kept, or the log is empty.
+    /// Checks whether retention should delete every record, because all have expired or `limits.retention_bytes` is 0.
+    /// If so, returns the log end offset, for use as the new log start offset. Returns `None` if any record must be
+    /// kept, or the log is empty.
     pub fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
         let visible = self.inner.lock();
         let mut end = visible.log_start();
@@ -85,11 +85,11 @@ impl GroupLog {
         (end > visible.log_start()).then_some(end)
     }
 
-    /// Returns the position up to which retention may delete the log, or `None` if nothing may be deleted. Retention
-    /// deletes the oldest segments that exceed `limits`, or that clients and followers no longer need.
+    /// Returns the position up to which retention may delete the log, or `None` if nothing may be deleted. Segments are
+    /// deleted oldest first, if they exceed the age or size in `limits` or are no longer needed.
     ///
-    /// The position is the end of a closed segment, at or before the Raft commit index `committed`. A snapshot exists
-    /// at that position to replace the deleted entries.
+    /// The position is always the end of a closed segment, and has a snapshot that replaces the deleted entries. It is
+    /// never past `committed`, the Raft commit index.
     pub fn retention_point(&self, limits: RetentionLimits, committed: u64) -> Option<LogPosition> {
         let visible = self.inner.lock();
         let view = &visible.view;
@@ -145,8 +145,9 @@ impl GroupLog {
         }
     }
 
-    /// Allows retention to delete the Raft entries before `offset` of which a compacted copy exists. Until this call
-    /// they are kept, so that a lagging follower can catch up from them instead of copying all compacted segments.
+    /// Allows retention to delete the original Raft entries before `offset` that have already been compacted. The
+    /// originals are kept until this call, so that a lagging follower can catch up from them instead of copying all
+    /// compacted segments.
     pub fn release_compacted(&self, offset: i64) {
         let mut visible = self.inner.lock();
         visible.released_before = visible.view.compacted_end().min(offset);

@@ -33,10 +33,10 @@ pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
     disk.remove(&copy_name(path))
 }
 
-/// Reads and decodes the file `path`, or its backup copy if the file is missing or damaged. Repairs the other copy from
-/// the valid one.
+/// Reads and decodes a file that is stored twice, at `path` and at `<path>.copy`. Uses the first copy that `decode`
+/// accepts, and overwrites the other one if it is missing or differs.
 ///
-/// Returns `None` if neither copy exists, and `Some(Err(_))` if `decode` rejects all that exist. Fails on an I/O error.
+/// Returns `None` if neither copy exists, and `Some(Err(_))` if every existing copy is damaged. Fails on an I/O error.
 pub fn load<T>(
     disk: &Arc<Disk>,
     path: &str,

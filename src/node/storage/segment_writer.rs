@@ -132,7 +132,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Schedules the files `names` of a Raft group for deletion after the next checkpoint.
+    /// Schedules files of a Raft group for deletion after the storage writes its next checkpoint. `names` holds their
+    /// file names.
     pub fn discard(&mut self, group: GroupId, names: &[String]) {
         let obsolete_files = names.iter().map(|name| (group, name.clone()));
         self.obsolete_files.extend(obsolete_files);
@@ -200,9 +201,9 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Syncs everything written so far, writes a checkpoint, and deletes obsolete files. Keeps files that the open logs
-    /// in `live` still use. After a restart, WAL replay starts at `wal_position`. Fails if a file cannot be written,
-    /// synced or deleted.
+    /// Syncs the segment files and writes a checkpoint, so that WAL replay after a restart begins at `wal_position`.
+    /// Then deletes obsolete files, except those that the open logs in `live` still use. Fails if a file cannot be
+    /// written, synced or deleted.
     pub fn checkpoint(&mut self, wal_position: WalPosition, live: &LiveLogs) -> io::Result<()> {
         for (id, written) in &mut self.groups {
             written.sync(&self.disk, &self.file_cache, &directory(*id))?;

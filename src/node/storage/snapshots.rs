@@ -85,8 +85,8 @@ impl SnapshotFiles {
         Ok((snapshots, damaged))
     }
 
-    /// Looks for a snapshot file that was renamed to `*.bad-<n>` because of damage. Returns an error message with its
-    /// path, or `None` if there is none. Fails if the directory cannot be listed.
+    /// Returns a message that names a damaged snapshot file, or `None` if there is none. Finds only files whose damage
+    /// was detected earlier, and which were therefore renamed to `*.bad-<n>`. Fails if the directory cannot be listed.
     pub fn renamed(&self) -> io::Result<Option<String>> {
         let mut names = self.disk.list(&self.directory)?.into_iter();
         let name = names.find(|name| name.contains(&format!("{SUFFIX}.bad-")));
@@ -154,7 +154,8 @@ impl SnapshotFiles {
         self.drop_where(|at| Some(at.index) > end)
     }
 
-    /// Forgets the snapshots before `index`. Returns their files, which the caller deletes.
+    /// Stops tracking the snapshots whose Raft log index is below `index`. Returns their files, which the caller must
+    /// delete.
     pub fn drop_before(&self, index: u64) -> Vec<String> {
         self.drop_where(|at| at.index < index)
     }

@@ -86,8 +86,8 @@ pub struct LogView {
 }
 
 impl LogView {
-    /// Returns the paths of a segment's files in `directory`, as (data file, index file) pairs. A segment of a
-    /// partition's log has one pair. A segment of the metadata log has a second pair, which is a backup copy.
+    /// Returns the paths of a segment's files in `directory`, as (data file, index file) pairs. There is one pair for a
+    /// partition's log, and two for the metadata log, which keeps a backup copy of each file.
     pub fn files(&self, directory: &str, segment: &Segment) -> Vec<(String, String)> {
         let data = format!("{directory}/{}", segment.data_file());
         let rows = format!("{directory}/{}", segment.row_file());
@@ -258,8 +258,8 @@ impl LogView {
         Ok(removed)
     }
 
-    /// Truncates the log before the first damaged entry of the segment `damaged`. `last` is the index row of that
-    /// segment's last intact entry. If `last` is `None`, the whole segment is dropped.
+    /// Truncates the log at the damage in a segment, so that only the entries before it remain. `last` locates the last
+    /// intact entry of the `damaged` segment. If `last` is `None`, that whole segment is dropped too.
     pub fn keep_before(&mut self, damaged: &Segment, last: Option<&IndexRow>) {
         let row = last.map(|row| (row.at, row.end_offset(), row.end_position()));
         let before = self.segments.iter().rfind(|one| one.first < damaged.first);

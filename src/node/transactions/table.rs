@@ -79,10 +79,10 @@ impl TransactionTable {
         self.epoch
     }
 
-    /// Assigns a producer id and epoch to the transactional id `id` (InitProducerId, KIP-98). If `id` has an open
-    /// transaction, aborts it first. Queues the log writes and the response to `request` in `effects`.
+    /// Handles InitProducerId (KIP-98): assigns a producer id and epoch to a transactional id (`id`), after aborting
+    /// its open transaction, if any. `effects` receives the log writes and the response.
     ///
-    /// A new `id` is added to the table, or gets `CoordinatorNotAvailable` if the table is full.
+    /// If the transactional id is new and the table has no room for it, the response is `CoordinatorNotAvailable`.
     pub fn init(
         &mut self,
         id: &str,
@@ -113,10 +113,11 @@ impl TransactionTable {
         });
     }
 
-    /// Starts a state change of the transactional id `id`. `step` computes the new state from the current one. The log
-    /// write is queued in `effects`, and `request` gets its response after that write.
+    /// Handles a request that changes the transaction with the transactional id `id`. `step` computes the new state
+    /// from the current one. Queues a log write of the new state in `effects`; the response to `request` follows that
+    /// write.
     ///
-    /// If the id is unknown, `step` fails, or nothing changes, the response is queued at once.
+    /// If the id is unknown, `step` fails, or the state stays the same, queues only the response.
     pub fn change(
         &mut self,
         id: &str,
@@ -197,9 +198,9 @@ impl TransactionTable {
         pending.collect()
     }
 
-    /// Marks the transaction `ended` as complete. Call this after its commit or abort markers are written. The
-    /// resulting log write or response is queued in `effects`; `request` identifies the caller that awaits the
-    /// response.
+    /// Marks a transaction as complete after its commit or abort markers are written. `ended` identifies the
+    /// transaction, and `request` the caller that awaits the response. The resulting log write or response is queued in
+    /// `effects`.
     ///
     /// Repeated or late calls are safe: they never complete a newer transaction.
     pub fn complete(&mut self, ended: &PendingMarkers, request: RequestId, effects: &mut Effects) {

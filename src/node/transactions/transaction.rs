@@ -127,10 +127,11 @@ impl Transaction {
         }
     }
 
-    /// Returns the state change to store for an InitProducerId request (KIP-98). The change normally bumps the producer
-    /// epoch. If a transaction is still open, the change begins to abort it.
+    /// Returns the state change to store for an InitProducerId request (KIP-98). If a transaction is open, the change
+    /// begins to abort it. Otherwise the change gives the producer a new epoch.
     ///
-    /// Fails if the requesting producer is fenced, or while another state change, commit or abort is in progress.
+    /// Fails if the requesting producer is fenced, an earlier change is still being stored, or a commit or abort is in
+    /// progress.
     pub fn init(&self, init: &Initialization, now_ms: i64) -> Result<Step, ResponseError> {
         if self.is_changing {
             return Err(ResponseError::ConcurrentTransactions);
@@ -266,9 +267,9 @@ impl Transaction {
         }))
     }
 
-    /// Checks that `partition` is part of the producer's open transaction (KIP-890), and fails with
-    /// `TransactionAbortable` if not. Also fails if the producer id or epoch is wrong, or while a state change, commit
-    /// or abort is in progress.
+    /// Checks that `partition`, given as topic name and index, is part of the producer's open transaction (KIP-890).
+    /// Fails with `TransactionAbortable` if it is not. Also fails if the producer id or epoch is wrong, or while the
+    /// coordinator is updating or ending the transaction.
     pub fn verify(
         &self,
         producer: Producer,
@@ -325,11 +326,11 @@ impl Transaction {
     }
 
     /// Handles an EndTxn request: returns the state change that begins the commit or abort, for the caller to store.
-    /// Returns `Step::Done` for a retry of a completed request.
+    /// Returns `Step::Done` for a retry of a completed request. `now_ms` is Unix time.
     ///
-    /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. A KIP-890
-    /// producer may abort without an open transaction, because it cannot always know whether its Produce request opened
-    /// one.
+    /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. As an
+    /// exception, KIP-890 allows an abort without an open transaction: its producers open transactions through Produce
+    /// requests, whose outcome may be unknown.
     pub fn end(&self, ending: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
         self.check_settled()?;
         let is_repeated = self.check_ending(ending)?;

@@ -43,10 +43,10 @@ impl Pipe {
         self.filled
     }
 
-    /// Moves available bytes from the source into the pipe. Returns 0 at the end of the source.
+    /// Moves the available bytes from `source` into the pipe, and returns their number; 0 means the end of the stream.
+    /// Fails on a socket error, or with `WouldBlock` if `source` has no data.
     ///
-    /// The pipe must be empty. Otherwise "would block" could also mean that the pipe is full. Fails on a
-    /// socket error, or with `WouldBlock` if the source has no data.
+    /// Panics unless the pipe is empty, because a full pipe would also cause `WouldBlock`.
     pub fn fill(&mut self, source: &TcpStream) -> io::Result<usize> {
         assert!(self.filled == 0, "a pipe is filled when it is empty");
         let moved = source.try_io(Interest::READABLE, || transfer(source, &self.entrance))?;

@@ -26,8 +26,8 @@ pub struct KeyedRecord<'a> {
     pub is_tombstone: bool,
 }
 
-/// Returns a complete batch with only those records for which `keeps` returns true; `None` if there is none.
-/// Fails if the batch is malformed or cannot be decompressed.
+/// Returns a copy of `batch` with only the records for which `keeps` returns true; `None` if no record remains. Fails
+/// if the batch is malformed or cannot be decompressed.
 pub fn filter(
     batch: &Bytes,
     mut keeps: impl FnMut(KeyedRecord<'_>) -> bool,

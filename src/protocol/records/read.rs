@@ -200,7 +200,7 @@ fn end(rest: &[u8]) -> Result<(), RecordError> {
     }
 }
 
-/// Returns the offset of the record `raw` in its partition: the batch's base offset plus the record's offset delta.
+/// Returns a record's offset in its partition: the base offset in the batch's `header` plus the offset delta in `raw`.
 /// Fails if the offset is outside the batch's range or overflows.
 pub fn offset(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordError> {
     if !(0..=header.last_offset_delta).contains(&raw.offset_delta) {

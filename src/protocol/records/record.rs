@@ -60,7 +60,7 @@ impl<'a> RawHeaders<'a> {
         Ok(Self { left, bytes })
     }
 
-    /// Number of headers left; never more than the record's bytes can hold.
+    /// Returns the number of record headers that have not been read yet.
     pub fn len(&self) -> usize {
         self.left
     }

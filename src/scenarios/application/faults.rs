@@ -56,8 +56,8 @@ pub enum ApplicationFault {
 }
 
 impl ApplicationFault {
-    /// Whether the fault recorded in `period` is of this kind. `Chaos`, a mix of faults, matches every fault except
-    /// those of the application's own process.
+    /// Whether the fault recorded in `period` is of this kind. `Chaos` is a mix of cluster and network faults, so it
+    /// matches any fault that does not target the application's process.
     pub fn causes(self, period: &FaultPeriod) -> bool {
         let is_long = period
             .ended

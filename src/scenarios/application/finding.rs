@@ -21,8 +21,8 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Creates a finding with the default severity of `kind`. `subject` names what it is about: a client id, a rule or
-    /// the whole run.
+    /// Creates a finding about the application under test, with the default severity of `kind`. `subject` names what
+    /// the finding concerns, such as a client id or an `--expect` rule.
     pub fn new(kind: FindingKind, subject: &str, message: impl Into<String>) -> Self {
         Self {
             severity: kind.severity(),

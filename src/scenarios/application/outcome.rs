@@ -81,8 +81,8 @@ impl StoredBatch {
 }
 
 impl PartitionLog {
-    /// Creates an empty in-memory copy of a partition's log, for checking `--expect` rules such as `orders ->
-    /// invoices`. `sides` are the halves of those rules that name this partition's topic.
+    /// Creates an empty in-memory copy of a partition's log, for checking `--expect` rules. A rule such as `orders ->
+    /// invoices` has an input side and an output side; `sides` yields every side that refers to this partition's topic.
     pub fn new(sides: impl Iterator<Item = Side>) -> Self {
         Self {
             sides: sides.collect(),

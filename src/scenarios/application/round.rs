@@ -85,8 +85,8 @@ impl Round {
             .chain(others)
     }
 
-    /// Returns the Kafka API that this crash test round depends on, or `None` if there is none. The round only applies
-    /// to applications that use that API.
+    /// The Kafka API that an application must use for this crash test round to apply. `None` if the round requires no
+    /// particular API.
     pub fn step(self) -> Option<FaultApi> {
         match self {
             Self::KillBefore(step)
@@ -188,9 +188,9 @@ impl RoundStatus {
 }
 
 impl CrashTestResult {
-    /// Records that the application committed input offsets before it produced the output. A kill between those two
-    /// steps would lose records. So if the crash test round `kill-before-produce` passed, that was luck, and its status
-    /// changes to `Missed`.
+    /// Marks the crash test round `kill-before-produce` as `Missed` if it had passed. Call this if the application was
+    /// seen to commit input offsets before producing the output. A kill between those two steps loses records, so the
+    /// round passed only because its kill missed that window.
     pub fn note_early_commit(&mut self) {
         for result in &mut self.rounds {
             if result.round == Round::KillBefore(FaultApi::Produce)

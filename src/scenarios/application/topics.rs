@@ -80,6 +80,7 @@ fn sides_in(rules: &[Rule], view: &ClusterView, topic: &str) -> impl Iterator<It
 }
 
 impl TopicReader {
+    /// Creates a reader for the topics of the cluster that `spec` describes. Does not connect yet.
     pub fn new(spec: &ClusterSpec) -> Self {
         let brokers = spec
             .ports
@@ -132,12 +133,11 @@ impl TopicReader {
         Ok(false)
     }
 
-    /// Updates `topics` with the cluster's new records and committed offsets. The application's recorded `traffic` and
-    /// the user's `--expect` `rules` determine which topics and consumer groups are read. A rule may name a shell
-    /// command that lists record ids in place of a topic; such commands are run too. Fails if a command fails or
-    /// reading times out.
+    /// Updates `topics` with the cluster's new records and committed offsets. Reads the topics and consumer groups that
+    /// appear in the application's `traffic` or in `rules`, the user's `--expect` options. If a rule takes its records
+    /// from a shell command, also runs that command. Fails if a command fails or reading times out.
     ///
-    /// Offsets are read before records. Otherwise an input committed between the two reads could seem to have no
+    /// Reads offsets before records, so that an input that the application commits meanwhile does not seem to lack its
     /// output.
     pub async fn update(
         &self,

@@ -11,11 +11,12 @@ use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
 use crate::scenarios::Invariant;
 use crate::scenarios::history::{History, Phase, ProduceOutcome};
 
-/// Rechecks `history` for an engine that is allowed to lose acked records during faults. Treats the lost records as
-/// never acked, and returns a report that marks their loss as expected. `strict` has the record counts from the first
-/// check, which allowed no loss.
+/// Checks `history` a second time, now tolerating the loss of acked records, because some engines are allowed to lose
+/// them during faults. The returned report marks the loss as expected. `strict` has the record counts from the first
+/// check, which tolerated no loss.
 ///
-/// Returns `None` if the engine allows no loss, no record was lost, or no injected fault is known to have taken effect.
+/// Returns `None` if the first check stands: the engine allows no loss, no record was lost, or no injected fault is
+/// known to have taken effect.
 pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict

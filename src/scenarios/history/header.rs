@@ -116,8 +116,8 @@ impl MinimumEvidence {
         }
     }
 
-    /// Returns the topics that need a client of this `kind`, as indexes into the run's topics. The scenario can only
-    /// pass if such a client used each of them.
+    /// Returns the topics that a client of this `kind` must have used for the scenario to pass, as indexes into the
+    /// run's list of topics.
     pub fn topics_with(&self, kind: ClientKind) -> Vec<u32> {
         let own = self.clients.iter().filter(|(needed, _)| *needed == kind);
         own.map(|(_, topic)| *topic).collect()
@@ -139,7 +139,7 @@ impl MinimumEvidence {
         }
     }
 
-    /// Requires that at least one partition gets a new leader after the first fault.
+    /// Adds a condition for the scenario to pass: at least one partition must get a new leader after the first fault.
     #[must_use]
     pub fn with_leader_change(self) -> Self {
         Self {

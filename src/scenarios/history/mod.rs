@@ -216,7 +216,8 @@ impl History {
         deleted.map(|deleted| deleted.at)
     }
 
-    /// Whether the topic with the number `topic` was deleted during the run.
+    /// Whether `topic` was deleted during the scenario run. Topics are numbered from 0, in the order in which the
+    /// history recorded them.
     pub fn is_deleted(&self, topic: u32) -> bool {
         self.deleted_at(topic).is_some()
     }

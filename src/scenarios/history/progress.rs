@@ -149,10 +149,8 @@ pub enum DelaySource {
 }
 
 /// Returns how much to extend a client's time limit, so that a slow test machine does not fail the scenario. `wait` is
-/// the period in which the client waited, and `delays` are the machine's measured timer and disk sync delays.
-///
-/// A delay counts if it overlaps `wait`. It also counts if it ended at most `DELAY_COUNTS_FOR` earlier, because it
-/// leaves a backlog.
+/// the period in which the client waited. `delays` lists the machine's late timers and slow disk syncs; only those
+/// during `wait` or at most `DELAY_COUNTS_FOR` before it count.
 pub fn extension(delays: &[MachineDelay], wait: &Range<Micros>) -> Duration {
     let longest = |source| {
         let overlapping = delays.iter().filter(|delay| {

@@ -219,7 +219,7 @@ impl ValuesFromOffset {
         (self.0..).zip(self.range().ids())
     }
 
-    /// The offset after the last value.
+    /// Returns the offset after the last of these consecutive records.
     pub fn end(self) -> i64 {
         self.0 + i64::from(self.2)
     }
@@ -271,8 +271,8 @@ impl Records {
         self.values.push(ValuesFromOffset(offset, value, 1));
     }
 
-    /// Notes that the leader epoch `epoch` begins at `offset`. Calls must come in offset order: a call is ignored if
-    /// the last noted epoch begins at or after `offset`, or equals `epoch`.
+    /// Records that a leader epoch begins at `offset`. Call this in increasing offset order. A call that is out of
+    /// order, or repeats the latest epoch, is ignored.
     pub fn push_epoch(&mut self, offset: i64, epoch: i32) {
         if (self.epochs.last()).is_none_or(|last| last.1 != epoch && last.0 < offset) {
             self.epochs.push(LeaderEpochStart(offset, epoch));

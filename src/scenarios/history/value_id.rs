@@ -21,8 +21,9 @@ impl ValueId {
     /// bits hold the lane's number.
     const SEQUENCE_BITS: u32 = 40;
 
-    /// The id of the value at position `sequence` in a lane: the values that one producer sends to one partition.
-    /// Panics unless `lane` is below 2^24 and `sequence` below 2^40.
+    /// Builds the id of a test record. `lane` identifies the stream of records from one producer to one partition, and
+    /// `sequence` is the record's position in that stream. Panics unless `lane` is below 2^24 and `sequence` below
+    /// 2^40.
     pub fn of(lane: u32, sequence: u64) -> Self {
         assert!(
             sequence < 1 << Self::SEQUENCE_BITS && lane < 1 << 24,
@@ -60,7 +61,8 @@ pub struct ValueRange(
 );
 
 impl ValueRange {
-    /// The position of a value in the range, from 0. `None` if the value is not in the range.
+    /// Returns the zero-based position of `value` in this range of test record ids, or `None` if it is outside the
+    /// range.
     pub fn position(self, value: ValueId) -> Option<i64> {
         let position = value.0.checked_sub(self.0.0)?;
         (position < u64::from(self.1)).then_some(position as i64)
@@ -78,7 +80,7 @@ impl ValueRange {
 pub struct ValueSet(pub Vec<Range<u64>>);
 
 impl ValueSet {
-    /// Builds a set from ranges, which may overlap.
+    /// Builds the set of all test record ids in `ranges`. The ranges may overlap.
     pub fn of(ranges: impl IntoIterator<Item = ValueRange>) -> Self {
         let ranges = ranges.into_iter();
         let ranges = ranges.map(|range| range.0.0..range.0.0.saturating_add(u64::from(range.1)));

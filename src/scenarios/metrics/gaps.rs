@@ -36,8 +36,9 @@ pub struct Gap {
 }
 
 impl ClientProgress<'_> {
-    /// Converts `gap`, a stall of this client, to an interval for the report, labeled with the client and its
-    /// partition. If the scenario allowed part of the stall, the interval starts later by that amount.
+    /// Converts a stall of this client (`gap`) to an interval for the report, labeled with the client and its
+    /// partition. The interval ends when the stall ends. Its length excludes any time in which the scenario allowed the
+    /// client to stall.
     pub fn interval(&self, history: &History, gap: &Gap) -> Interval {
         let partition = history.name_of(self.span.partition);
         Interval {

@@ -57,7 +57,8 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// The start and end of a measured duration. `None` if there is no such measurement.
+    /// Returns when the period that `metric` measures, such as a failover, started and ended. `None` if no such period
+    /// was measured.
     pub fn measured(&self, metric: Metric) -> Option<&Interval> {
         self.times.get(&metric)
     }
@@ -109,8 +110,9 @@ fn seen<T>(all: impl IntoIterator<Item = (Metric, Option<T>)>) -> BTreeMap<Metri
         .collect()
 }
 
-/// Returns the partition and the time interval of each leader election in the history. An election is left out if no
-/// recorded Metadata response names its winner.
+/// Returns the partition and the time interval of each leader election in the history. An interval runs from the fault
+/// that hit the old leader until a Metadata response first names a new one. Elections without such a response are left
+/// out.
 pub fn elections(history: &History) -> Vec<(TopicPartition, Interval)> {
     let losses = leader_losses(history, &Acks::of(history));
     let seen = losses.iter().filter_map(|loss| {

@@ -181,9 +181,9 @@ impl RemoteNodes {
         Ok(connections)
     }
 
-    /// Injects the fault `kind` into all `nodes` concurrently, by running the command that the user configured for it.
-    /// Each node's `Admin` client is used to verify that the node stops responding. Returns that evidence as text.
-    /// Fails if a command fails or a node keeps responding.
+    /// Injects a fault into all `nodes` concurrently, by running the command that the user configured for this kind of
+    /// fault. Then verifies through each node's `Admin` client that the node stops responding, and returns a
+    /// description of what was observed. Fails if a command fails or a node keeps responding.
     pub async fn inject(
         &self,
         kind: FaultKind,
@@ -215,8 +215,9 @@ impl RemoteNodes {
         proof.await.map_err(|error| failed(&command, &error))
     }
 
-    /// Ends the fault `kind` by running the user's undo command for all `nodes` concurrently, and waits until the nodes
-    /// respond. Tries every node, then returns the first error: a failed command or a node that does not respond.
+    /// Ends a fault of the given `kind` on all `nodes` concurrently. For each node, runs the undo command that the user
+    /// configured, then waits until the broker responds. Fails if a command fails or a broker does not respond in time;
+    /// the other nodes are still handled.
     pub async fn undo(&self, kind: FaultKind, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let undone = nodes.iter().map(|node| self.undo_one(kind, *node));
         join_all(undone).await.into_iter().collect()

@@ -132,8 +132,9 @@ impl Nemesis {
         self.signal(ProcessFault::Stop, nodes).await
     }
 
-    /// Pauses `nodes` at the same moment with SIGSTOP, and returns the id of this fault. If one is the metadata leader,
-    /// waits for a new leader. Fails if a node cannot be paused, for example because it is not running.
+    /// Pauses all `nodes` at once with SIGSTOP, and returns the id of this fault. If they include the metadata leader
+    /// and a majority keeps running, waits for a new leader. Fails if a node cannot be paused, for example because it
+    /// is not running.
     pub async fn pause(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Pause, nodes).await
     }
@@ -209,9 +210,9 @@ impl Nemesis {
             .await
     }
 
-    /// Simulates a power loss on nodes that were already killed: at their next start, they drop or damage unsynced
-    /// writes, chosen randomly from `seed`. Fails if no supervisor is available to inject the fault, or the injection
-    /// fails.
+    /// Simulates a power loss on nodes that were already killed: at their next start, they drop or damage random
+    /// unsynced writes. `seed` determines which ones. Fails if the cluster has no supervisor, or the supervisor cannot
+    /// inject the fault.
     ///
     /// Restart the nodes, then pass the returned number to [`Self::end`], which verifies that the fault took effect.
     pub async fn cut_power(

@@ -46,7 +46,8 @@ impl RunReport {
         }
     }
 
-    /// The run's settings as (name, value), except the seed, which is shown separately.
+    /// Returns the scenario run's settings as `(name, value)` pairs. Omits the random seed, because reports show it
+    /// separately.
     pub fn settings(&self) -> impl Iterator<Item = &(String, String)> {
         let all = self.header.settings.iter();
         all.filter(|(name, _)| name != "seed")
@@ -114,8 +115,8 @@ impl ScenarioReport {
         Distribution::of(self.runs.iter().filter_map(|run| run.metrics.value(metric)))
     }
 
-    /// The sum of one of the checker's [`Counts`] over all runs that have it. `None` if no run has
-    /// it.
+    /// Sums one counter over all runs of the scenario. `of` selects the counter from a run's [`Counts`], or returns
+    /// `None` to skip the run. Returns `None` if all runs are skipped.
     pub fn count(&self, of: impl Fn(&Counts) -> Option<u64>) -> Option<u64> {
         let counts = self.runs.iter().filter_map(|run| of(&run.check.counts));
         counts.reduce(|sum, count| sum + count)

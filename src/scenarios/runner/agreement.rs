@@ -76,12 +76,12 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Finds brokers that are advertised under another host than expected, so that the caller can test those addresses.
-/// `views` has each node's Metadata response, and `known` the expected addresses. Returns pairs of the responding node
-/// and the advertised address.
+/// Compares the broker addresses in each node's Metadata response (`views`) with the expected ones (`known`). Returns
+/// the addresses that differ only in their host, each with the node that reported it. They may still be valid, so the
+/// caller should test them.
 ///
-/// Fails if an address has an unexpected port or an unresolved host, the responses have different cluster ids, or a
-/// response names none of its brokers as the controller.
+/// Fails if a port differs, a host cannot be resolved, the cluster ids differ, or a response names none of its brokers
+/// as the controller.
 pub fn other_addresses(
     views: &[(NodeId, ClusterView)],
     known: &BTreeMap<NodeId, SocketAddr>,

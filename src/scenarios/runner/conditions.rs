@@ -51,8 +51,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Waits until `node` has a non-empty file of every kind that a disk fault can damage, which requires a log segment
-    /// to have rolled. Fails on a timeout, or for an external cluster, whose files are not accessible.
+    /// Waits until `node` has a non-empty file of every kind that a disk fault can damage, including a sealed log
+    /// segment. Fails on a timeout, or for an external cluster, whose files are not accessible.
     pub async fn has_all_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
         let dir = self.nemesis()?.handle()?.dir().node_data(node);
@@ -99,9 +99,11 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Makes the test client that consumes `input` and produces to `output` keep a transaction open until
-    /// [`Self::end_transactions`]. Then waits until partition 0 of `output` has acked enough records to start a new
-    /// segment, so that the open transaction lies in a closed segment. Fails on a timeout.
+    /// Sets up an open transaction whose records lie in a closed log segment. Tells the test client that processes
+    /// `input` into `output` to keep a transaction open, then waits until another segment's worth of records is acked
+    /// on partition 0 of `output`. Fails on a timeout.
+    ///
+    /// Call [`Self::end_transactions`] to abort the transaction.
     pub async fn keep_transaction_open(
         &mut self,
         input: &LoadTopic,
@@ -293,8 +295,8 @@ impl ScenarioRun {
     /// Waits until a new cluster is usable: its nodes list all brokers, agree on the metadata leader, serve metrics,
     /// and replicate a record in a temporary topic.
     ///
-    /// Fails if that topic cannot be created. In all other steps, a timeout is only recorded as a failed check in the
-    /// history, and any other error is returned.
+    /// If one of these waits times out, records a failed check in the history and continues. Fails on any other error,
+    /// for example if the topic cannot be created.
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
         self.expect_in_time(self.all_listed().await)?;

@@ -63,8 +63,8 @@ impl ScenarioRun {
         }
     }
 
-    /// Checks that the cluster acked no record that was sent after `since` plus a grace period of 100 ms
-    /// ([`IN_FLIGHT`]). Adds the result to the history, with `what` as the name of the check.
+    /// Checks that the cluster acked no record that was sent more than 100 ms ([`IN_FLIGHT`]) after `since`, a time on
+    /// the scenario's clock. Adds the result to the history, with `what` as the name of the check.
     pub fn expect_no_acks(&self, what: &str, since: Micros) {
         let acked = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
@@ -83,8 +83,8 @@ impl ScenarioRun {
         self.expect(what, acked.map_or(Ok(()), Err));
     }
 
-    /// Checks that a new producer and a new consumer group can start through each broker, and that running consumer
-    /// groups finish rebalancing.
+    /// Checks that a new producer and a new consumer group can start with each broker as their bootstrap server, and
+    /// that running consumer groups finish rebalancing.
     ///
     /// If that takes longer than the scenario allows, records a failed check in the history instead of returning an
     /// error.
@@ -185,14 +185,15 @@ pub struct ActiveException {
 }
 
 impl ActiveException {
-    /// Limits this exception to `clients`: they may stall without failing the scenario, while all other clients must
-    /// still make progress.
+    /// Restricts this exemption from the scenario's progress check to `clients`, each given by its kind and partition.
+    /// They may stall without failing the scenario; all other clients must still make progress.
     pub fn only(mut self, clients: &[(ClientKind, TopicPartition)]) -> Self {
         self.exception.only = Some(clients.to_vec());
         self
     }
 
-    /// Whether this exception allows `client` to stall on `partition` without failing the scenario.
+    /// Whether this exception to the scenario's progress check applies to `client` on `partition`. If so, the client
+    /// may stall there without failing the scenario.
     pub fn covers(&self, client: LoadClient, partition: TopicPartition) -> bool {
         self.exception.covers(client, partition)
     }

@@ -189,9 +189,11 @@ impl ScenarioRun {
         Ok(self.durable_end(partition).max(end.end))
     }
 
-    /// Returns the offset that the partition's log must reach when the scenario ends: one past the last acked record.
-    /// If the scenario allows data loss, ignores records sent before its current phase, because a fault may have
-    /// destroyed them.
+    /// Returns the offset that the partition's log must reach when the scenario ends: one past the last acked record,
+    /// or 0 if there is none.
+    ///
+    /// If the scenario allows data loss, only records sent in the scenario's latest phase count, because a fault may
+    /// have destroyed earlier ones.
     pub fn durable_end(&self, partition: TopicPartition) -> i64 {
         if self.plan.allowed_loss().is_none() {
             return self.acked_end(partition);

@@ -72,8 +72,10 @@ impl ScenarioRun {
     }
 
     /// Tests that the cluster accepts new clients: adds a member to each running consumer group, and starts new
-    /// consumer groups and producers. A timeout is recorded as a failed check in the run's history. Any other failure
-    /// to start the producers is returned as an error.
+    /// consumer groups and producers.
+    ///
+    /// If a new client times out, records a failed check in the history. Returns an error if the producers cannot start
+    /// for another reason.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         self.rebalance();
         self.new_clients_start().await?;
@@ -104,8 +106,8 @@ impl ScenarioRun {
         self.end_loads(|number| number == topic.number).await
     }
 
-    /// Waits until the consumers have read the last acked record, then stops the test clients of all topics. Never
-    /// returns an error: a timeout is recorded as a failed check in the run's history.
+    /// Stops the producers of all topics, waits until the consumers have read the last acked record, and then stops the
+    /// remaining test clients. A timeout is not returned as an error, but recorded as a failed check in the history.
     pub async fn end_all_load(&mut self) -> Result<(), ScenarioError> {
         self.step("finishing the load");
         self.end_loads(|_| true).await

@@ -142,8 +142,8 @@ impl ScenarioRun {
         Ok(placements.collect())
     }
 
-    /// Asks `node` for the Raft voters of the partition `of`, according to its own log. Fails if the node does not
-    /// respond, or has no replica of the partition.
+    /// Asks `node` which Raft voters a partition has, according to that node's log. `of` identifies the partition.
+    /// Fails if the node does not respond, or has no replica of the partition.
     pub async fn voters(&self, node: NodeId, of: &Placement) -> Result<Vec<NodeId>, Unmet> {
         let mut replicas = node_status(node, self.cluster.metrics[&node])
             .await?
@@ -194,8 +194,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Reassigns partitions through `broker`, and waits until the new replicas are in sync. Fails if either
-    /// step takes longer than [`Self::limit`].
+    /// Asks `broker` to reassign partitions to the replicas in `targets`, then waits until the new replicas are in
+    /// sync. Fails if either step exceeds the scenario's progress timeout, [`Self::limit`].
     pub async fn move_replicas(
         &self,
         broker: NodeId,

@@ -114,8 +114,8 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Returns a node that has a replica of the partition and is not in `leaders`. The seed decides which
-    /// one. Fails if there is none.
+    /// Picks a node that has a replica of `partition`, excluding the nodes in `leaders`. The scenario's random seed
+    /// determines the choice. Fails if all replicas are excluded.
     pub fn follower(
         &self,
         partition: TopicPartition,
@@ -138,8 +138,8 @@ impl ScenarioRun {
         nodes
     }
 
-    /// Picks the largest possible minority of the cluster's nodes, such as 2 of 5. The order of preference is: the
-    /// nodes in `leaders` other than `leaders[0]`, then `leaders[0]`, then all other nodes.
+    /// Picks the largest possible minority of the cluster's nodes, such as 2 of 5, and prefers nodes that lead a
+    /// partition. `leaders` lists the leader of each partition.
     pub fn minority_of(&self, leaders: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|node| (!leaders.contains(node), leaders.first() == Some(node)));
@@ -219,8 +219,8 @@ impl ScenarioRun {
 
     /// Ends a scenario by checking that the cluster works again. Call it after all faults are healed.
     ///
-    /// Starts new clients and a rebalance, waits until new records are acked, and runs the final checks. Fails if the
-    /// acks or the final checks time out.
+    /// Starts new clients, waits until new records are acked, and then records the replicas' final contents for the
+    /// checker. Fails if one of these steps times out.
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
         self.all_healed();
         self.phase(Phase::After, true);
@@ -236,8 +236,9 @@ impl ScenarioRun {
         self.record(Event::Healed(Healed { at }));
     }
 
-    /// Waits until at least [`RunPlan::messages`] more records are acked, with each partition under load getting at
-    /// least half of an even share. Then waits until the consumers have begun to read these records.
+    /// Lets the workload run until at least [`RunPlan::messages`] more records are acked, and the consumers have begun
+    /// to read them. With N partitions under load, each must ack at least 1/(2N) of that number, so that a stalled
+    /// partition is noticed.
     ///
     /// `step` is the progress text for the user. Fails if the acks time out.
     pub async fn acks(&self, step: &str) -> Result<(), ScenarioError> {
@@ -391,8 +392,8 @@ impl ScenarioRun {
         Ok([led, own])
     }
 
-    /// Asks `node` for the high watermark of its replica of `partition`. To clients, that is the end of the log. Fails
-    /// if the node returns an error or does not respond.
+    /// Asks `node` for the high watermark of its replica of `partition`. `topic` is the name of the partition's topic.
+    /// Fails if the node returns an error or does not respond.
     pub async fn log_end(
         &self,
         node: NodeId,
@@ -419,8 +420,8 @@ impl ScenarioRun {
         }));
     }
 
-    /// Waits until `length` has passed since `since`, a time measured from the start of the scenario. Does not fail in
-    /// practice; the `Result` comes from the polling helper that it uses.
+    /// Waits until the scenario's clock reaches `since + length`. That clock counts from the start of the scenario.
+    /// Does not fail in practice.
     pub async fn until_after(&self, since: Micros, length: Duration) -> Result<(), ScenarioError> {
         until_now("time passes", length + self.limit(), || {
             match self.now().since(since) {
@@ -431,7 +432,8 @@ impl ScenarioRun {
         .await
     }
 
-    /// Ends all clients and observers, so that nothing more is recorded.
+    /// Stops the scenario's test clients and the tasks that monitor the cluster, so that they add no more events to the
+    /// history.
     pub async fn stop_recording(&mut self) {
         abort(&mut self.observers).await;
         abort(&mut self.searchers).await;

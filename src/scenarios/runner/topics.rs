@@ -98,8 +98,8 @@ impl ScenarioRun {
         Ok(name)
     }
 
-    /// Creates and deletes `topics` temporary topics, so that the scenario starts with a long metadata log. Fails if
-    /// one cannot be created or deleted.
+    /// Lengthens the metadata log by creating and deleting temporary topics. `topics` is their number. Fails if one
+    /// cannot be created or deleted.
     pub async fn create_older_topics(&self, topics: usize) -> Result<(), ScenarioError> {
         self.step("creating and deleting topics");
         for number in 0..topics {
@@ -122,11 +122,11 @@ impl ScenarioRun {
         self.record(Event::TopicDeleted(TopicDeleted { at, topic }));
     }
 
-    /// Deletes `topic` while `node` is down, and creates it again with the same name and partition count. Returns the
-    /// new topic. Fails if a step is rejected or times out.
+    /// Recreates `topic` so that `node` misses its deletion: kills the node, deletes the topic, restarts the node, and
+    /// creates a topic with the same name and partition count. Before the kill, stops the old topic's test clients and
+    /// saves its records in the history.
     ///
-    /// First stops the topic's test clients and saves its records in the history. Kills `node` before the deletion, and
-    /// restarts it before the creation.
+    /// Returns the new topic. Fails if a step is rejected or times out.
     pub async fn create_again(
         &mut self,
         topic: &LoadTopic,

@@ -10,8 +10,9 @@ use crate::scenarios::history::{ValueHeader, ValueId, encode_value};
 /// Name of the header that contains the record's timestamp in ms.
 const SENT_MS: &[u8] = b"sent-ms";
 
-/// Builds a batch of `records` test records, each with a value of `size` bytes. Every value starts with a header that
-/// identifies the record. `first` is the first record's header; the id in it increases by one for each further record.
+/// Builds a batch of test records with consecutive ids. `records` is their number, and `size` is the length of each
+/// value in bytes. Each value starts with a header that holds the record's id; `first` is that header for the first
+/// record.
 pub fn batch(first: ValueHeader, records: u32, size: usize) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
     for number in 0..u64::from(records) {
@@ -26,22 +27,23 @@ pub fn batch(first: ValueHeader, records: u32, size: usize) -> BatchBuilder {
     builder
 }
 
-/// Returns the key of a test record: its unique id `value` as text, such as `v3.17`. This identifies the record in
-/// search hits, which contain its key but not its payload.
+/// Formats `value`, the unique id of a test record, as the record's Kafka key, such as `v3.17`. Scenarios use the key
+/// to recognize the record in search hits.
 pub fn key(value: ValueId) -> String {
     value.to_string()
 }
 
-/// Builds a record header that holds a copy of the record's timestamp, in milliseconds as decimal text.
+/// Builds the header of a test record: a copy of its `timestamp` (in ms) as decimal text. Readers compare the two to
+/// detect a changed timestamp.
 pub fn header(timestamp: i64) -> Header {
     let text = Bytes::from(timestamp.to_string());
     (Bytes::from_static(SENT_MS), Some(text))
 }
 
-/// Whether a test record still has the key and the header that it was produced with. The producer derives the key from
-/// the record's id, passed as `value`, and copies the record's timestamp into the header.
+/// Whether a test record still has the key and the header that it was produced with. The key must match `value`, the
+/// record's unique id. The header must hold a copy of the record's timestamp.
 ///
-/// If `stamped` is `LogAppendTime`, the broker has replaced the timestamp, so the header's content is not compared.
+/// If `stamped` is `LogAppendTime`, the broker has replaced the timestamp, so the copy is not compared.
 pub fn are_intact(record: &Record, value: ValueId, stamped: TimestampType) -> bool {
     let headers_fit = match (&record.headers[..], stamped) {
         ([only], TimestampType::CreateTime) => *only == header(record.timestamp),

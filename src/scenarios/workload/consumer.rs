@@ -73,8 +73,9 @@ impl Cursor {
         }
     }
 
-    /// Consumes the partition from [`Self::position`] until the task is aborted, without a consumer group. Records the
-    /// fetches in the test history under `client`, and retries failed ones.
+    /// Consumes the partition without a consumer group, starting at [`Self::position`]. Retries failed fetches, and
+    /// runs until the task is aborted. The fetches are recorded in the history, where `client` identifies this
+    /// consumer.
     pub async fn read_on(mut self, client: ClientId) {
         let assignment = AssignmentId::Own(0);
         let reader = ReaderIdentity { client, assignment };

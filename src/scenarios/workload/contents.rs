@@ -56,12 +56,11 @@ pub fn last_stable_lag(data: &PartitionData) -> i64 {
 }
 
 /// Decodes one partition's records from a Fetch response. `run` is the id that marks this test run's records. `hash` is
-/// a running hash of the records read so far, and the result holds its new value.
+/// the hash of all records read so far; the result holds its updated value.
 ///
-/// Skips aborted transactions and offsets outside `bounds`. The lower bound applies only to the first batch, so that
-/// the checker can detect offsets that go backward in later ones.
-///
-/// A corrupt batch appears in the result as one corrupt record. If its header is unreadable, decoding stops there.
+/// Skips aborted transactions, records past the end of `bounds`, and the first batch's records before `bounds.from`. In
+/// later batches, such low offsets are a broker bug, so they are kept for the checker. A corrupt batch is returned as
+/// one corrupt record.
 pub fn read(data: PartitionData, mut bounds: Bounds, run: u64, hash: u64) -> FetchedRecords {
     let mut fetched = FetchedRecords {
         records: Records::default(),

@@ -31,8 +31,8 @@ pub struct IdleConsumers {
 }
 
 impl IdleConsumers {
-    /// Starts consumers that wait for the first record of `topic`, connected to each of the brokers. `topic` must have
-    /// one empty partition with a replica on every node, and must not be one of the topics that the history records.
+    /// Starts consumers on every broker that stay idle until [`Self::wake`] writes a record to `topic`. The topic must
+    /// be used for nothing else, and must have one empty partition with a replica on every node.
     pub fn start(context: &RunContext, topic: String) -> Self {
         let brokers = context.brokers.values().flat_map(|addr| [*addr; PER_NODE]);
         Self {

@@ -421,8 +421,8 @@ pub fn group_of(topic: &LoadTopic) -> String {
     format!("{}-readers", topic.name)
 }
 
-/// Fetches the committed offsets of the consumer group that reads `topic`. Asks `broker` for the group's coordinator
-/// first. Fails if FindCoordinator or OffsetFetch fails.
+/// Fetches the committed offsets of the scenario's consumer group for `topic`. `broker` is asked for the group's
+/// coordinator, and `recorder` timestamps the result. Fails if FindCoordinator or OffsetFetch fails.
 pub async fn committed_offsets(
     recorder: &Recorder,
     broker: SocketAddr,

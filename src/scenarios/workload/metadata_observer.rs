@@ -148,8 +148,7 @@ impl Leaders {
         table.get(&partition).and_then(|(_, leader)| *leader)
     }
 
-    /// Forgets which partitions a node led, because its process has ended. After a restart, the
-    /// node counts as a leader only if it leads in a higher epoch than before.
+    /// Records that the process of `node` has exited: the partitions that it led now have no known leader.
     pub fn exited(&self, node: NodeId) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (_, leader) in table.values_mut() {

@@ -404,8 +404,8 @@ impl Workload {
         self.load.send_replace(LoadState::On(Instant::now()));
     }
 
-    /// Asks the workload's transactional client to keep a transaction open until [`Self::end_transaction`] is called.
-    /// The client aborts some of its transactions on purpose, and keeps the next of those open.
+    /// Asks the workload's transactional client to postpone its next planned abort. That transaction then stays open
+    /// until [`Self::end_transaction`] is called.
     pub fn keep_transaction_open(&self) {
         self.keep_open.send_replace(KeepOpen::Requested);
     }

@@ -38,10 +38,10 @@ impl NewGroup {
     }
 
     /// Tests that this consumer group works: a member finds the coordinator through `broker`, joins, commits offsets
-    /// and leaves. Returns when the member was ready to consume, as time since the scenario's start.
+    /// and leaves. Returns the time at which the member was ready to consume, measured from the scenario's start.
     ///
-    /// Fails if the member cannot complete the steps through the commit; the caller may then retry. A response with
-    /// wrong content is recorded as a scenario failure.
+    /// Returns an error if the member cannot join or commit; the caller may then retry. An incorrect response from the
+    /// coordinator is recorded as a scenario failure.
     pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.

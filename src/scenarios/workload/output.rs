@@ -52,8 +52,9 @@ impl Output {
         }
     }
 
-    /// Allocates record ids for this partition's share of a transaction. `all` is the transaction's total number of
-    /// records, which are spread evenly over the topic's partitions. Returns `None` if the share is empty.
+    /// Allocates unique ids for the test records that a transaction will write to this partition. `all` is the
+    /// transaction's total number of records, which are spread evenly over the topic's partitions. Returns `None` if
+    /// this partition gets no records.
     pub fn take_share(&mut self, all: u32) -> Option<ValueRange> {
         let records = (all + self.partition.1) / self.config.output.partitions;
         let first = ValueId::of(self.lane, self.sent);
@@ -61,8 +62,9 @@ impl Output {
         (records > 0).then_some(ValueRange(first, records))
     }
 
-    /// Produces `values` to the output partition as one transactional batch. Retries until a broker accepts the batch
-    /// or rejects it for good. Returns the Kafka error code, or 0 on success.
+    /// Writes the test records with the ids in `values` to this output's partition, as one batch in the producer's
+    /// transaction. Retries until a broker accepts the batch or returns a non-retriable error. Returns the Kafka error
+    /// code, or 0 on success.
     pub async fn write(&mut self, producer: &TransactionalProducer, values: ValueRange) -> i16 {
         let first = ValueHeader {
             run: self.config.context.run,

@@ -61,7 +61,8 @@ impl LoadRate {
         since.checked_add(Duration::from_secs_f64(after))
     }
 
-    /// Whether the load was stopped or has reached its record limit. `sealed` is the number of records batched so far.
+    /// Whether a test producer should stop creating records, because `load` was stopped or the record limit is reached.
+    /// `sealed` is the number of records that the producer has put into batches so far.
     pub fn is_over(self, load: LoadState, sealed: u64) -> bool {
         match load {
             LoadState::Off => false,

@@ -95,8 +95,8 @@ impl Recorder {
         self.record(Expectation::broken(self.now(), what, why).into());
     }
 
-    /// Call this when an admin operation that started at `began` has finished. If an injected fault was active during
-    /// the operation, records that overlap in the history.
+    /// Adds an event to the history if an admin operation overlapped an injected fault, so that the metrics can count
+    /// such operations. Call this when the operation finishes. `began` is its start time, from [`Self::now`].
     pub fn record_operation(&self, began: Micros) {
         let at = self.now();
         if self.with_history(|history| history.faults.iter().any(|fault| fault.overlaps(began, at)))
@@ -216,7 +216,7 @@ impl Recorder {
         ClientId(self.0.clients.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Allocates a unique number for a stream of test values from one producer to one partition (a lane).
+    /// Allocates a unique lane number. A lane is the sequence of test records that one producer sends to one partition.
     pub fn next_lane(&self) -> u32 {
         self.0.lanes.fetch_add(1, Ordering::Relaxed)
     }
@@ -256,7 +256,8 @@ pub struct PendingEntry<E: Clone + Into<Event>> {
 }
 
 impl<E: Clone + Into<Event>> PendingEntry<E> {
-    /// Holds `entry`, and records it in the history when the returned value is dropped.
+    /// Creates a guard that adds `entry` to the history when dropped. This records a request even if its client is
+    /// aborted before the response arrives.
     pub fn new(recorder: &Recorder, entry: E) -> Self {
         Self {
             recorder: recorder.clone(),

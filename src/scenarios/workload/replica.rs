@@ -61,9 +61,11 @@ impl Replica<'_> {
         reading.run(self, patience).await
     }
 
-    /// Reads this replica's records at the offsets `0..goal` with `read_committed`, retrying failed fetches. Stops
-    /// early if no records arrive within the timeout `patience`, or if retention has deleted records that are still to
-    /// be read. The result's `unread` field then gives the reason.
+    /// Reads this replica's records at the offsets `0..goal` with `read_committed`, retrying failed fetches. `patience`
+    /// is the longest wait for more records.
+    ///
+    /// Stops early if that wait times out, or if retention deletes records before they are read. The result's `unread`
+    /// field then gives the reason.
     pub async fn read_stable(self, goal: i64, patience: Duration) -> StableRead {
         let reading = ReplicaReadState::new(self, 0..goal, READ_COMMITTED);
         let read = reading.run(self, patience).await;
@@ -102,8 +104,8 @@ impl Replica<'_> {
         }
     }
 
-    /// Returns the replica's high watermark, which it reads with a single Fetch request at offset `start`. Fails if the
-    /// request gets an error or no response.
+    /// Reads this replica's high watermark with a single Fetch request. `start` is the offset to fetch from; pass the
+    /// replica's log start offset. Fails if the request gets an error or no response.
     pub async fn log_end(self, start: i64) -> Result<LogEnd, Unmet> {
         let connection = dial(self.context, self.node).await?;
         let sent = self.context.recorder.now();

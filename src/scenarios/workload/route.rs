@@ -72,10 +72,9 @@ pub struct BrokerRotation {
 }
 
 impl BrokerRotation {
-    /// Creates the state with which a client tries `brokers` in turn. It starts at `first` if that is one of them, and
-    /// otherwise at any broker. `silent` tracks the brokers that recently timed out.
-    ///
-    /// Connections are numbered from `base + 1`, so that a client with several rotations can keep the numbers distinct.
+    /// Creates the state with which a client tries `brokers` in turn. The client starts at `first` if that is one of
+    /// them, and otherwise at the lowest broker id. `silent` tracks the brokers that recently timed out. The
+    /// connections that it opens get ids from `base + 1` upward.
     pub fn new(brokers: Brokers, silent: SilentBrokers, first: Option<NodeId>, base: u32) -> Self {
         let known = first.filter(|node| brokers.contains_key(node));
         let any = brokers.keys().next().copied().unwrap_or_default();
@@ -135,14 +134,16 @@ impl BrokerRotation {
         self.at = awake.or(first).unwrap_or(self.at);
     }
 
-    /// Remembers the current broker as the leader, after it has acked a batch.
+    /// Records that the broker now selected by this rotation has acked a batch, which makes it the last known leader.
     pub fn note_ack(&mut self) {
         self.last_leader = Some(self.at);
     }
 
-    /// Chooses the broker for the client's next request. `leader` is the leader according to the metadata, if known. It
-    /// is chosen unless it is the leader that was last tried, or has recently timed out. Otherwise the next broker in
-    /// turn is chosen, so that stale metadata cannot keep the client on the wrong one.
+    /// Chooses the broker for the client's next request. Prefers `leader`, the partition leader according to the
+    /// metadata.
+    ///
+    /// Moves on to the next broker in the rotation if `leader` is `None` or has recently timed out. Also moves on if
+    /// that leader was already tried and has not changed since, because the metadata may be stale.
     pub fn follow(&mut self, leader: Option<NodeId>) {
         match leader.filter(|node| leader != self.last_leader && !self.silent.contains(*node)) {
             Some(node) => {

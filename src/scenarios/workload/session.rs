@@ -173,9 +173,9 @@ impl Session {
         self.position >= recorder.acked_end(self.config.input)
     }
 
-    /// Begins a consume-transform-produce transaction for the input records read so far, and writes to the first output
-    /// partition. Pass the result to [`Self::end_transaction`], which writes to the other output partitions and reports
-    /// broker errors from both calls.
+    /// Begins a consume-transform-produce transaction for the input records read so far, and leaves it partly written:
+    /// only the first output partition gets its records. Pass the result to [`Self::end_transaction`] to write the
+    /// rest. A broker error is kept in the result until then.
     pub async fn begin_transaction(&mut self) -> OpenTransaction {
         let recorder = &self.config.context.recorder;
         let now = recorder.now();
@@ -219,9 +219,9 @@ impl Session {
         open.note("AddOffsetsToTxn", added.await.code);
     }
 
-    /// Finishes the consume-transform-produce transaction `open`: writes its remaining output records, adds the
-    /// consumed offset to it, and commits or aborts as `ending` specifies. Fails if a broker rejected any request of
-    /// the transaction. Do not use this session again after a failure.
+    /// Finishes a consume-transform-produce transaction: writes its remaining output records, adds the consumed offset
+    /// to it, and commits or aborts as `ending` specifies. Fails if a broker rejected any request of the transaction.
+    /// Do not use this session again after a failure.
     pub async fn end_transaction(
         &mut self,
         mut open: OpenTransaction,

@@ -80,10 +80,8 @@ impl ClientSpans {
         self.load_stopped.get_or_insert(self.recorder.now());
     }
 
-    /// Adds to the history the time span in which each test client was active. Does nothing unless [`Self::begin`] has
-    /// set the start of the spans.
-    ///
-    /// A consumer's span ends now. A producer's span ends no later than the call of [`Self::stop_load`].
+    /// Records in the history when each test client was active: consumers from [`Self::begin`] until now, and producers
+    /// from [`Self::begin`] until they stopped producing. Does nothing if [`Self::begin`] was not called.
     pub fn record(&self) {
         let Some(began) = self.began else { return };
         let now = self.recorder.now();

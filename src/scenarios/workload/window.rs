@@ -123,10 +123,10 @@ impl Window {
         self.settle(first, AttemptDecision::Retry)
     }
 
-    /// Updates the producer's pending batches after a produce attempt. `next` says whether the attempted batch is
-    /// removed or kept for a retry. `first` is the number of that batch's first record.
+    /// Updates the producer's pending batches after an attempt to send one of them. `first` identifies that batch by
+    /// the number of its first record. `next` says whether to remove the batch or keep it for a retry.
     ///
-    /// Returns whether the producer must now switch brokers, get a new producer id, or just continue.
+    /// Returns the producer's next step: switch brokers, get a new producer id, or continue.
     pub fn settle(&mut self, first: u64, next: AttemptDecision) -> NextStep {
         let Some(place) = self.batches.iter().position(|batch| batch.first == first) else {
             return NextStep::None;

@@ -12,9 +12,9 @@ use crate::supervisor::process::event::NodeEvent;
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
-    /// Carries out a control command: acts on nodes (such as kill or start), ends a fault, or stops the cluster. Does
-    /// not wait for the nodes. Fails if a node cannot be started or a fault cannot be ended. A stopping cluster accepts
-    /// only `Command::Down`.
+    /// Carries out a control command, such as killing a node, ending a fault or stopping the cluster. Returns without
+    /// waiting for processes to start or exit. Fails if a node cannot be started or a fault cannot be ended. While the
+    /// cluster is stopping, every command except `Command::Down` fails.
     pub fn execute(&mut self, command: Command) -> Result<(), ControlError> {
         if command != Command::Down {
             self.require_running()?;

@@ -19,8 +19,8 @@ const MAX_FAULTS: usize = 64;
 const RETRY: Duration = Duration::from_millis(50);
 
 impl Supervisor {
-    /// Injects `faults`, for the duration `lasting` if given, and returns those that were started. Skips a process
-    /// fault, such as a kill, if its node is already down. Also skips pausing a paused node.
+    /// Injects `faults`, and returns those that took effect. If `lasting` is set, they end after that time. Skips
+    /// faults that would change nothing, such as killing a node that is down or pausing a paused node.
     ///
     /// Fails if the cluster is not running or a fault is impossible: for example, it names an unknown node, or would
     /// damage the disk of a running node.
@@ -241,8 +241,8 @@ impl Supervisor {
             .is_some_and(|active| active.fault.is_instant())
     }
 
-    /// Ends the injected faults whose duration has elapsed at `now`. If a fault cannot be ended yet, a later call tries
-    /// again.
+    /// Ends the injected faults whose duration has elapsed at `now`. If a fault cannot end yet, for example because a
+    /// killed process has not exited, a later call tries again.
     pub fn expire_faults(&mut self, now: Instant) {
         while let Some(active) = self
             .faults

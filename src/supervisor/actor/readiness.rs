@@ -49,9 +49,11 @@ impl ClusterStart {
         }
     }
 
-    /// Returns the time at which cluster startup is declared failed. Normally that is the end of the startup timeout.
-    /// If a node reports lost log entries that no other node can supply, it is at most [`STUCK_FOR`] after the first
-    /// such report.
+    /// Returns the time at which the supervisor gives up on starting the cluster: normally the end of the startup
+    /// timeout.
+    ///
+    /// A long wait is pointless once a node reports lost log entries that no other node can supply. The deadline is
+    /// then at most [`STUCK_FOR`] after the first such report.
     pub fn deadline(&self) -> Instant {
         let stuck = self.stuck_since.map(|since| since + STUCK_FOR);
         stuck.map_or(self.deadline, |stuck| stuck.min(self.deadline))
@@ -71,8 +73,9 @@ impl Supervisor {
         self.emit(ClusterEvent::PhasePassed { phase });
     }
 
-    /// Returns how many brokers a node must list in its Metadata response to count as ready. While the cluster starts,
-    /// this is the number of nodes that startup requires. Afterward it is 1, because other nodes may be down.
+    /// Returns how many brokers a node must list in its Metadata response to count as ready. During startup, this is
+    /// the number of nodes that the user chose to wait for, such as all or a majority. Afterward it is 1, because other
+    /// nodes may be down.
     pub fn required_brokers(&self) -> usize {
         let start = self.start.as_ref();
         start.map_or(1, |start| start.conditions.required_brokers())

@@ -11,10 +11,8 @@ use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode, Fault
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
-    /// Begins to stop the cluster, unless it is already stopping. `exit` is the reason.
-    ///
-    /// Built-in nodes have their stdin closed, which makes them flush and exit without transferring leaderships.
-    /// External brokers get a signal.
+    /// Tells all nodes to stop, without waiting for them to exit. `exit` says why the cluster is stopping. Does nothing
+    /// if it is already stopping.
     pub fn stop_all(&mut self, exit: SupervisorExit) {
         if self.stopping.is_some() {
             return;
@@ -42,8 +40,9 @@ impl Supervisor {
         self.emit_running();
     }
 
-    /// Kills all nodes because the cluster's directory, or the link to it, was removed. A graceful stop would write
-    /// files to a path that a new cluster may use by now.
+    /// Kills all nodes and makes the supervisor exit with an error. Call this when the cluster's directory is no longer
+    /// found at its path. The nodes must not stop gracefully, because they would write files to that path, which a new
+    /// cluster may use by now.
     pub fn fail_without_directory(&mut self) {
         let message = format!(
             "cluster {} has stopped, because its directory or the link to it was removed",

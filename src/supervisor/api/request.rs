@@ -43,7 +43,7 @@ impl NodeAction {
         }
     }
 
-    /// Whether the action makes the node's current process exit, as a restart also does.
+    /// Whether the action makes the node's current process exit. True for a kill, a stop, a restart and a fatal signal.
     pub fn ends_process(self) -> bool {
         use Signal::{
             SIGCHLD, SIGCONT, SIGPIPE, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGWINCH,

@@ -118,8 +118,8 @@ pub struct SelectorContext<'a> {
 }
 
 impl Selector {
-    /// The selected nodes, sorted by id. Fails if a node does not exist, a needed leader is unknown, or too
-    /// few nodes qualify.
+    /// Returns the selected nodes, sorted by id. Fails if the selector names a node that does not exist, asks for a
+    /// leader while none is known, or needs more nodes than `context` offers.
     pub fn resolve(&self, context: &SelectorContext) -> Result<Vec<NodeId>, ControlError> {
         let nodes = context.nodes;
         let majority = nodes / 2 + 1;

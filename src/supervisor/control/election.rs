@@ -106,8 +106,9 @@ pub struct ElectionResult {
 }
 
 impl ElectionMeasurement {
-    /// Prepares to time the leader election that may follow an action, such as a kill, on the `affected` nodes. An
-    /// election is expected only if the action ends or pauses the leader's process and leaves a majority running.
+    /// Prepares to time the election in `group` that may follow when `request`, such as a kill, is applied to the
+    /// `affected` nodes. `old_leader` is the leader before the request, if known. The measurement expects an election
+    /// only if the request ends or pauses that leader's process and leaves a majority running.
     pub fn expected(
         group: ElectionGroup,
         old_leader: Option<NodeId>,
@@ -133,10 +134,12 @@ impl ElectionMeasurement {
         }
     }
 
-    /// Waits until `status` shows a new leader after a fault that started at `began`. Returns that leader and the time
-    /// since `began`. If the election is not complete by `began + limit`, the result has a warning and no leader.
+    /// Measures the election after a fault: waits until `status` shows a new leader. Returns that leader and the time
+    /// since `began`, the start of the fault. If no leader is elected by `began + limit`, the result has a warning
+    /// instead.
     ///
-    /// If the fault causes no election, such as the kill of a follower, the result has no election time.
+    /// If no election is expected, for example because only a follower was killed, returns immediately without a
+    /// measured time.
     pub async fn watch(
         self,
         mut status: watch::Receiver<Arc<ClusterStatus>>,

@@ -36,8 +36,9 @@ const SILENT_FOR: Duration = Duration::from_millis(200);
 const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
-/// Injects all `faults` at once, and waits until each is confirmed to have taken effect. `lasting` limits how long they
-/// stay active. Fails if a fault is invalid, is not possible in the cluster's current state, or has no effect.
+/// Injects all `faults` at once, and waits until each is confirmed to have taken effect. `lasting` is the time after
+/// which they end; with `None`, they stay until healed. Fails if a fault is invalid, is not possible in the cluster's
+/// current state, or has no effect.
 pub async fn inject(
     context: &ControlContext,
     faults: Vec<Fault>,

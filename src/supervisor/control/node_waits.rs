@@ -14,8 +14,8 @@ use crate::supervisor::api::{
 /// Timeout until a process has started, or has exited after its grace period.
 pub const REAP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits until the nodes are ready. If less than a majority of the cluster is running, they cannot become
-/// ready. Then this only waits until their processes have started. Fails on a timeout, or if a node exits.
+/// Waits until `nodes` are ready. Readiness requires a running majority of the cluster, so without one this only waits
+/// until their processes have started. Fails on a timeout, or if one of them exits.
 pub async fn wait_started(
     context: &mut ControlContext,
     nodes: &[NodeId],
@@ -36,10 +36,10 @@ pub async fn wait_started(
     exited.map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
 }
 
-/// Waits until `holds` is true for all of `nodes`. Fails after the timeout `within`, or if the supervisor's event loop
-/// has ended.
+/// Waits until all of `nodes` satisfy the predicate `holds`. `within` is the timeout, and `what` completes the timeout
+/// message, such as "to pause" in "waited 3s for node-1 to pause".
 ///
-/// `what` names the awaited condition in the timeout message, such as "waited 3s for node-1 to pause".
+/// Fails on a timeout, or if the supervisor's event loop has ended.
 pub async fn wait(
     context: &mut ControlContext,
     nodes: &[NodeId],

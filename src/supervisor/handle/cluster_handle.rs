@@ -172,8 +172,8 @@ impl ClusterHandle {
             .map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))
     }
 
-    /// Checks that bytes pass from one node to another and back. Fails if the link's address is unknown, the
-    /// connection fails, or no answer arrives `within` this time.
+    /// Tests the network link between two nodes by sending a probe over it. `within` is the timeout for the response.
+    /// Fails if the link's address is unknown, the connection fails, or the probe times out.
     pub async fn probe_link(
         &self,
         from: NodeId,
@@ -184,10 +184,11 @@ impl ClusterHandle {
         link_probe::answers(address, greeting, within).await
     }
 
-    /// Corrects `status` by probing the nodes that it lists as ready, because the supervisor notices failures only
-    /// after a timeout. Marks a node as not ready if it does not respond or is cut off from the majority. If the
-    /// metadata leader is not ready, marks all nodes as waiting for a new leader. `engine` determines the probe
-    /// timeout.
+    /// Probes the nodes that `status` lists as ready, and marks them as not ready if they do not respond or cannot
+    /// reach a majority. If the metadata leader is not ready, marks all other nodes as not ready too. `engine`
+    /// determines the probe timeout.
+    ///
+    /// This catches recent failures that the supervisor has not noticed yet.
     pub async fn confirm_ready(&self, status: &mut ClusterStatus, engine: &Engine) {
         let within = engine.request_timeout(PROBE_TIMEOUT);
         let probes = status.nodes.iter().map(async |node| {
@@ -295,8 +296,8 @@ impl ClusterHandle {
         Ok(ClusterEvents { connection })
     }
 
-    /// Returns a guard that makes the supervisor revert all faults when it is dropped or this process exits,
-    /// unless [`FaultGuard::release`] is called. Fails if the supervisor does not respond.
+    /// Returns a guard that prevents leftover faults: when the guard is dropped or this process exits, the supervisor
+    /// ends all faults. [`FaultGuard::release`] cancels that cleanup. Fails if the supervisor does not respond.
     pub async fn guard(&self) -> Result<FaultGuard, ControlError> {
         let mut connection = self.dial().await?;
         let deadline = Instant::now() + ANSWER_TIMEOUT;

@@ -45,8 +45,8 @@ pub enum StopOutcome {
     Hurried,
 }
 
-/// Launches a supervisor for `request`. It writes its own log to `log`. Fails if the spawn fails, or the
-/// request cannot be sent.
+/// Spawns a supervisor process and sends it `request`, which describes the cluster to start. `log` becomes the
+/// supervisor's log file. Fails if the process cannot be spawned or the request cannot be sent.
 pub async fn launch(
     spawner: &Spawner,
     request: &LaunchRequest,
@@ -185,7 +185,8 @@ pub fn read_request() -> io::Result<LaunchRequest> {
     Ok(serde_json::from_str(&line)?)
 }
 
-/// Writes each event to stdout as a JSON line. Returns when the channel closes or the launcher has closed the pipe.
+/// Writes each event to stdout as a JSON line, for the process that launched this supervisor. Returns when `events` is
+/// closed or stdout can no longer be written.
 pub async fn write_events(mut events: broadcast::Receiver<ClusterEvent>) {
     let mut stdout = tokio::io::stdout();
     loop {

@@ -143,10 +143,11 @@ impl Spawner {
     }
 }
 
-/// Replaces this process with the external broker that the file `spec` describes. Formats the broker's storage first if
-/// necessary. Returns only if `spec` is invalid, the supervisor has exited, or formatting or `exec` fails.
+/// Replaces this process with an external broker, such as Apache Kafka. `spec` is the path of a file with the broker's
+/// start command and an optional command that formats its storage first. Returns only if that file is invalid, the
+/// supervisor has exited, or formatting or `exec` fails.
 ///
-/// On Linux the kernel kills the broker when the supervisor exits, because `exec` keeps `PDEATHSIG`.
+/// On Linux the kernel kills the broker when the supervisor exits (`PDEATHSIG`).
 pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
     let spec: EngineCommand = unseal(&std::fs::read_to_string(spec)?).map_err(io::Error::other)?;
     platform::die_with_parent()?;
@@ -180,8 +181,8 @@ pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
 pub struct ExitWatcher(Child);
 
 impl ExitWatcher {
-    /// A watcher that runs the shell `command`, for at most `limit`, when it is dropped or this process
-    /// exits. Fails if the shell cannot be spawned.
+    /// Spawns a shell that runs `command` as cleanup when the returned watcher is dropped or this process exits. The
+    /// command is killed if it runs longer than `limit`. Fails if the shell cannot be spawned.
     pub fn running(command: &str, limit: Duration) -> io::Result<Self> {
         let seconds = limit.as_secs().max(1);
         let timer = format!("trap 'kill $!; exit' TERM; sleep {seconds} & wait $! && kill -9 0");
@@ -278,13 +279,13 @@ impl NodeProcess {
         }
     }
 
-    /// Sends a signal to the process alone, not to its children. Does nothing if the node has exited. Fails
-    /// if the kernel refuses the signal.
+    /// Sends `signal` to the node's main process, but not to its child processes. Does nothing if the node has exited.
+    /// Fails if the kernel refuses the signal.
     pub fn signal_parent(&self, signal: Signal) -> io::Result<()> {
         send(&self.child, signal)
     }
 
-    /// Makes the node flush and exit without transferring its leaderships.
+    /// Closes the node's stdin, which makes the node flush and exit without transferring its leaderships.
     pub fn close_stdin(&mut self) {
         self.stdin = None;
     }

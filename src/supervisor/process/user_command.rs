@@ -94,8 +94,8 @@ impl UserCommand {
         })
     }
 
-    /// Sends `signal` to the user's command and the processes that it has started. Uses a helper shell, and fails if
-    /// that shell cannot run.
+    /// Sends `signal` to the user's command and all its descendant processes. Fails if the shell script that finds and
+    /// signals them cannot run.
     pub async fn signal_all(&self, signal: Signal) -> io::Result<()> {
         if let Some(leader) = self
             .own_group
@@ -119,8 +119,9 @@ impl UserCommand {
         }
     }
 
-    /// Starts a watchdog shell that cleans up when this process exits. It kills all processes of the user's commands
-    /// for `cluster`, including orphaned ones. Fails if the shell cannot start.
+    /// Starts a watchdog shell that waits for this process to exit, and then kills all processes of the user's
+    /// application that were started for `cluster`. Dropping the returned watcher kills them, too. Fails if the shell
+    /// cannot start.
     pub fn reaper(cluster: &str) -> io::Result<ExitWatcher> {
         killing_clients_of(cluster)
     }

@@ -10,7 +10,8 @@ use tokio::runtime::{Builder, Handle, Runtime};
 pub struct RelayRuntime(Option<Runtime>);
 
 impl RelayRuntime {
-    /// Starts a runtime with one worker thread. Fails if the operating system denies its resources.
+    /// Starts a tokio runtime for relays, with one worker thread. Fails if the operating system cannot provide
+    /// resources such as file descriptors.
     pub fn open(thread_name: &str) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -31,6 +32,7 @@ impl RelayRuntime {
         let _ = applied.recv();
     }
 
+    /// The tokio handle for spawning relay tasks on this runtime's dedicated thread.
     pub fn handle(&self) -> &Handle {
         let runtime = self.0.as_ref();
         runtime.expect("the runtime is taken only on drop").handle()

@@ -132,10 +132,11 @@ pub struct Progress {
 pub type ObservedStates<'a> = BTreeMap<NodeId, &'a ObservedState>;
 
 impl StartConditions {
-    /// Computes when a starting cluster of `nodes` nodes counts as ready. `wait` selects how many nodes must be ready.
+    /// Computes the conditions under which a starting cluster counts as ready. `nodes` is the cluster's size, and
+    /// `wait` selects how many nodes must be ready.
     ///
-    /// Each of those nodes must reach a majority of the cluster. If `wait` selects all nodes and this is the cluster's
-    /// first start, each must reach every peer.
+    /// A ready node must be connected to enough peers to form a majority. On a first start that waits for all nodes, it
+    /// must be connected to every peer.
     pub fn new(nodes: usize, wait: AwaitedNodes, start_kind: StartKind) -> Self {
         let majority = nodes / 2 + 1;
         let required = wait.required(nodes);

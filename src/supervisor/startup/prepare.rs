@@ -73,11 +73,11 @@ fn check_name(path: &Path, spec: &ClusterSpec, request: &LaunchRequest) -> Resul
     })
 }
 
-/// Prepares a cluster's start: loads or creates its configuration file in the directory `claimed`, and reserves its
-/// ports.
+/// Prepares a cluster's start: loads or creates its configuration file, and reserves its ports. `claimed` is the
+/// cluster's directory, locked by this process.
 ///
-/// Fails if that file is unusable or contradicts `request`, or if a port is taken. On failure, removes the directory if
-/// it is new and has no configuration file yet.
+/// Fails if the file is unusable or contradicts `request`, or if a port is taken. A new directory without a
+/// configuration file is then removed.
 pub async fn prepare(
     user_dirs: &UserDirs,
     claimed: ClaimedDir,

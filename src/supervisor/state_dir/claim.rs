@@ -54,8 +54,8 @@ impl ClaimedDir {
         link::store_id(&self.entry)
     }
 
-    /// Returns a future that completes when the cluster's directory, its contents or the symlink to it is deleted.
-    /// After that, CLI commands can no longer find the cluster's supervisor process.
+    /// Returns a future that completes when CLI commands can no longer find this cluster. That happens if its
+    /// directory, its saved configuration, or its entry in the user's list of clusters is deleted.
     pub fn removed(&self) -> impl Future<Output = ()> + use<> {
         let (entry, dir) = (self.entry.clone(), self.dir.clone());
         let locked = self
@@ -168,11 +168,11 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Locks the directory of the cluster `name`. Creates it at `home` if it does not exist. Returns `Busy` if another
-/// process holds the lock.
+/// Locks the named cluster's directory. Returns `Busy` if another process holds the lock. `home` says where to create
+/// the directory if the cluster has none yet.
 ///
-/// Fails if the directory holds unrelated files or cannot be written. Also fails if `home` is an explicit path and the
-/// cluster already exists at another one.
+/// Fails if the directory holds unrelated files or cannot be written. Also fails if `home` is an explicit path that
+/// differs from the cluster's existing directory.
 pub fn claim(
     user_dirs: &UserDirs,
     name: &ClusterName,
@@ -220,9 +220,9 @@ pub fn claim(
     }
 }
 
-/// Tries to lock the directory of an existing cluster for this process. Returns `Some(Busy)` if another process holds
-/// the lock, and `None` if the directory was removed during the call. Fails if the directory's path cannot be resolved
-/// or opened.
+/// Tries to lock the directory of an existing cluster for this process. On success, the result holds the locked
+/// directory. It is `Some(Busy)` if another process holds the lock, and `None` if the directory was removed during the
+/// call. Fails if the directory's path cannot be resolved or opened.
 pub fn take_existing(
     user_dirs: &UserDirs,
     name: &ClusterName,

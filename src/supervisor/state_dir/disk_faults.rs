@@ -27,10 +27,11 @@ const SAVED_QUOTA: &str = "quota.saved";
 const FULL_QUOTA: u64 = (1 << 20) - 1;
 
 impl ClusterDir {
-    /// Injects a disk fault into the data directory of `node`, and returns a description of what was damaged or
-    /// deleted. Returns `None` for a full disk or a power loss, which the node simulates itself.
+    /// Injects a disk fault into the data directory of `node`. If the fault damages or deletes files, returns a
+    /// description of that change. For a full disk or a power loss, writes a file that makes the node simulate the
+    /// fault, and returns `None`.
     ///
-    /// Does blocking I/O. Fails on an I/O error, or if the node has no file of the kind that `fault` targets.
+    /// Does blocking I/O. Fails on an I/O error, or if the node has no file of the kind to damage.
     pub fn break_disk(&self, node: NodeId, fault: DiskFault) -> io::Result<Option<String>> {
         let dir = self.node_data(node);
         match fault {

@@ -21,11 +21,11 @@ pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     store_id(link)
 }
 
-/// Saves a cluster's id in a file beside `entry`, the symlink to its directory. Later commands can then detect that
-/// another cluster has reused the directory.
+/// Saves a cluster's id, so that later commands can detect that another cluster has reused its directory. `entry` is
+/// the symlink to that directory, and the id goes into a file beside the symlink.
 ///
-/// Only a symlink to an existing, non-ephemeral cluster needs this file; for any other `entry`, an old one is removed.
-/// Fails if the file cannot be written or removed.
+/// If `entry` is not a symlink to a persistent cluster, no id is needed, and the file is removed instead. Fails if the
+/// file cannot be written or removed.
 pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
     let spec = spec_in(entry).filter(|spec| entry.is_symlink() && !spec.ephemeral);
     let Some(id) = spec.map(|spec| spec.id.to_string()) else {

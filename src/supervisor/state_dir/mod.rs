@@ -113,6 +113,7 @@ impl ClusterDir {
         path.canonicalize().is_ok_and(|path| path == self.path)
     }
 
+    /// The path of `cluster.json`, which stores the cluster's configuration.
     pub fn spec_file(&self) -> PathBuf {
         self.path.join(SPEC)
     }
@@ -211,8 +212,8 @@ impl ClusterDir {
             .map_err(io_error("create", &path))
     }
 
-    /// Makes the nodes' logs stay in this directory when the cluster is removed. Fails if the marker file for
-    /// that cannot be created.
+    /// Creates a marker file that keeps the nodes' diagnostic log files from being deleted when the cluster is removed.
+    /// Fails if the marker cannot be created.
     pub fn keep_logs(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(KEEP_LOGS);
         create_file(&path)
@@ -270,11 +271,11 @@ impl ClusterDir {
 
     /// Loads the cluster's saved configuration; `None` if there is none. The caller must hold the directory's lock.
     ///
-    /// The configuration file has a backup. If one of the two is corrupt, it is restored from the other. If both are,
-    /// this renames the configuration file to set it aside, and fails.
+    /// If the configuration file or its backup is corrupt, restores it from the other. If both are corrupt, moves the
+    /// configuration file aside and fails.
     ///
-    /// Also fails if the file is unreadable or has an unsupported format version. For security, it rejects a file with
-    /// broker launch commands that another user could have written.
+    /// Also fails if the file is unreadable or has an unsupported format version. For security, fails if the file
+    /// contains broker launch commands and another user could have modified it.
     pub fn load_or_set_aside(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         match self.load_spec() {
             Err(DirectoryError::Damaged { path, source }) => Err(set_aside(path, source)),

@@ -58,9 +58,9 @@ impl<'a> Sink<'a> {
         self.left == 0
     }
 
-    /// Outputs `records` until the `consume` command's record limit is reached. With `--json`, collects them instead of
-    /// printing them. Returns the offset after the last record taken, or `None` if none was taken. Fails if stdout
-    /// cannot be written.
+    /// Adds `records` to the output of the `consume` command, up to the command's record limit. They are printed at
+    /// once or, with `--json`, kept for the final JSON document. Returns the offset after the last record added, or
+    /// `None` if none was added. Fails if stdout cannot be written.
     pub fn take(&mut self, partition: u32, records: &[Record]) -> Result<Option<i64>, Failure> {
         let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
         let records = &records[..records.len().min(wanted)];

@@ -29,7 +29,7 @@ enum FirstLine {
 }
 
 impl LogFile {
-    /// A log that is read from the start.
+    /// Creates a reader for the log file of `node`. Reading starts at the beginning of the file.
     pub fn new(node: NodeId, path: PathBuf) -> Self {
         Self {
             node,
@@ -40,7 +40,8 @@ impl LogFile {
         }
     }
 
-    /// Creates a reader for the log file of `node`. Reading starts at most `bytes` bytes before the file's current end.
+    /// Creates a reader for the end of a node's log file. `bytes` is the maximum amount of existing content to read;
+    /// anything older is skipped.
     pub fn tail(node: NodeId, path: PathBuf, bytes: u64) -> Self {
         let length = std::fs::metadata(&path).map_or(0, |file| file.len());
         let mut log = Self::new(node, path);

@@ -30,7 +30,8 @@ impl Histogram {
         self.cumulated.last().map_or(0.0, |(_, count)| *count)
     }
 
-    /// Values added since an earlier scrape; `None` if the bounds differ or a count decreased.
+    /// Returns a histogram of only the observations made since `earlier`, an older reading of the same metric. Returns
+    /// `None` if their bucket bounds differ or a count has decreased, as after a node restart.
     pub fn since(&self, earlier: &Self) -> Option<Self> {
         let pairs = self.cumulated.iter().zip(&earlier.cumulated);
         let same = pairs

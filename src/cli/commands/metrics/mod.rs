@@ -80,8 +80,8 @@ fn parse_over(text: &str) -> Result<Duration, String> {
     Ok(over)
 }
 
-/// Prints the nodes' metrics or, with `--export`, writes Prometheus and Grafana files. Fails if the engine has
-/// no metrics or, except for `--export`, the cluster is not running.
+/// Runs the `metrics` command, which prints the nodes' metrics. With `--export`, writes a Prometheus configuration and
+/// a Grafana dashboard instead. Fails if the engine has no metrics. Printing also fails if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let spec = cluster.spec_with(Capability::Metrics, "metrics")?;

@@ -14,7 +14,8 @@ pub fn shot(seconds: f64, text: &str) -> TimedScrape {
     }
 }
 
-/// Three sample scrapes, a second apart, of a node that appends 2,000 bytes in ten requests and serves no fetch.
+/// Returns test data: three scrapes of a node's metrics, taken one second apart. In that time the node receives 2,000
+/// bytes in ten Produce requests, and serves no Fetch request.
 pub fn three_scrapes() -> Vec<TimedScrape> {
     let scrape = |produced: u32, requests: u32, cpu: f64| {
         format!(

@@ -56,8 +56,8 @@ impl RequestArgs {
 }
 
 impl ClientEnds {
-    /// Splits text such as `client..2` at `separator` into a client and a node selector. `None` if the
-    /// separator is missing, or neither side is `client` or `client:NAME`.
+    /// Parses the two ends of a client-to-node link, such as `client..2` with the separator `..`. One end is `client`
+    /// or `client:NAME`, and the other selects nodes. Returns `None` if `ends` does not have this form.
     pub fn parse(ends: &str, separator: &str) -> Option<Self> {
         let (client, nodes) = if ends.starts_with("client") {
             ends.rsplit_once(separator)?

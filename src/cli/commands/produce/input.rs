@@ -23,8 +23,10 @@ impl Source {
         }
     }
 
-    /// Returns the next line to produce, or `None` at the end of the input. Lines are either read from stdin or
-    /// generated; a generated line is `number` padded with dots. Fails if stdin cannot be read.
+    /// Returns the next line to produce, or `None` at the end of the input. Fails if stdin cannot be read.
+    ///
+    /// `number` is used only if this source generates its lines instead of reading stdin. The line is then that number,
+    /// cut or padded with dots to the configured record size.
     pub async fn next(&mut self, number: u64) -> std::io::Result<Option<Line>> {
         match self {
             Self::Lines(lines) => lines.recv().await.transpose(),

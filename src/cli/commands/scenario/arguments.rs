@@ -139,8 +139,8 @@ fn check_file(file: &Path) -> std::io::Result<()> {
 }
 
 impl Args {
-    /// Returns the scenarios named on the command line, each once. The name `all` adds those that can run under `plan`,
-    /// in the order of [`catalog::ALL`]. Fails for an unknown name.
+    /// Returns the scenarios named on the command line, without duplicates. The name `all` expands to the scenarios
+    /// that can run with the cluster and options in `plan`. Fails on an unknown name.
     pub fn chosen(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
         let mut chosen = Vec::new();
         for name in &self.names {

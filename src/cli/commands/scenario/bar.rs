@@ -23,6 +23,7 @@ pub struct ProgressLine {
 }
 
 impl ProgressLine {
+    /// Creates the status line that shows a running scenario's current step and ack rate.
     pub fn new(printer: &Printer) -> Self {
         Self {
             printer: printer.clone(),
@@ -47,8 +48,8 @@ impl ProgressLine {
         tokio::time::sleep(FRAME).await;
     }
 
-    /// Redraws the progress line with the scenario's current step, elapsed time and ack rate. If the output cannot be
-    /// redrawn, prints the step as plain text instead.
+    /// Redraws the progress line with the scenario's current step, elapsed time and ack rate. If live updates are off,
+    /// as when the output is not a terminal, prints the step as plain text instead.
     pub fn show(&mut self, snapshot: &ProgressSnapshot) {
         self.count(snapshot);
         let Some(live) = &self.live else {

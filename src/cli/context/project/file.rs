@@ -106,8 +106,10 @@ impl ProjectFile {
         Ok(self.keys::<NameKey>()?.name)
     }
 
-    /// Parses and validates this `chronik.toml`. Its settings must be valid for `engine`, or for the engine named in
-    /// the file if `engine` is `None`. Fails with the line of the first mistake.
+    /// Parses and validates this `chronik.toml`. Fails with the line of the first mistake.
+    ///
+    /// `engine` names the engine to validate the settings for; `None` means the engine in the file. The topics' seed
+    /// records are validated against the file's settings with `overrides` applied on top.
     pub fn parse(mut self, engine: Option<&str>, overrides: &Settings) -> Result<Project, Failure> {
         let keys: FileKeys = self.keys()?;
         self.checks_configs = engine

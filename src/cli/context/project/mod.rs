@@ -41,11 +41,11 @@ pub struct Project {
 }
 
 impl Project {
-    /// Loads the project file at `path`, and the seed records that it names for its topics. Returns an empty project if
-    /// `path` is `None`. Validates the settings for `engine`, or for the file's own engine if that is `None`. Fails if
-    /// a file is unreadable or invalid.
+    /// Loads the project file (`chronik.toml`) at `path`, and the files with its topics' initial records. Returns an
+    /// empty project if `path` is `None`. Fails if a file is unreadable or invalid.
     ///
-    /// Seeds are checked against the settings of the file, with `overrides` on top.
+    /// The broker settings must be valid for `engine`, which defaults to the engine in the project file. The records
+    /// must be valid under those settings, with `overrides` applied.
     pub fn load(
         path: Option<PathBuf>,
         engine: Option<&str>,

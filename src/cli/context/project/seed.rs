@@ -82,8 +82,8 @@ impl Seed {
         })
     }
 
-    /// Produces the records of this seed file to `topic`. If `attempt` resumes an interrupted one, skips the records
-    /// that are already written. Fails if a leader rejects a batch or does not respond.
+    /// Produces the records of this seed file to `topic`. With `SeedAttempt::Resumed`, skips the records that an
+    /// interrupted earlier attempt has written. Fails if a leader rejects a batch or does not respond.
     ///
     /// All attempts use the producer id in `state` and the same sequence numbers, so the broker discards duplicates
     /// (KIP-98).

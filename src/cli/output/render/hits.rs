@@ -167,8 +167,8 @@ impl Hit {
     }
 }
 
-/// Formats search hits as a table, or as an empty string if there are none. A row shows its topic only if that differs
-/// from the topic `searched`. On a terminal, each row is shortened to fit in one line.
+/// Formats search hits as a table, or as an empty string if there are none. `searched` is the topic argument of the
+/// search; rows omit a topic name that equals it. On a terminal, each row is shortened to fit in one line.
 pub fn table(hits: &[Hit], searched: &str, style: Style) -> String {
     if hits.is_empty() {
         return String::new();

@@ -46,6 +46,7 @@ struct Line {
 }
 
 impl StartProgress {
+    /// Creates the progress display for a cluster that is starting now.
     pub fn new(printer: &Printer) -> Self {
         let mut progress = Self {
             printer: printer.clone(),
@@ -159,8 +160,8 @@ impl StartProgress {
     }
 }
 
-/// Describes a cluster event in one line of progress output. `None` for a `Stopping` event with no running nodes, which
-/// is not printed.
+/// Describes a cluster event in one line of progress output. Returns `None` for a `Stopping` event when no node is
+/// running, because there is nothing to stop.
 pub fn describe(event: &ClusterEvent, style: Style) -> Option<String> {
     Some(match event {
         ClusterEvent::Starting { cluster, nodes, .. } => {

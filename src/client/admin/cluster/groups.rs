@@ -133,8 +133,8 @@ impl ClusterAdmin {
         }
     }
 
-    /// Removes the members of all consumer groups, and deletes the groups. Returns the names of those that had members,
-    /// because a running consumer joins again. Fails if a coordinator is unavailable.
+    /// Removes the members of all consumer groups, and deletes the groups. Returns the names of the groups that had
+    /// members: these may exist again, because running consumers rejoin. Fails if a coordinator is unavailable.
     pub async fn delete_all_groups(&self) -> Result<BTreeSet<String>, CallError> {
         let mut active = BTreeSet::new();
         for name in self.group_names().await? {

@@ -53,7 +53,8 @@ impl BrokerAddresses {
         all
     }
 
-    /// Loads the metadata of all topics. Fails if no broker answers.
+    /// Connects to any of these brokers, and returns an admin client that has the current metadata of all topics. Fails
+    /// if no broker answers.
     pub async fn connect(&self) -> Result<ClusterAdmin, CallError> {
         let any = match bootstrap::any(self.all(), CALL_TIMEOUT).await {
             Ok((any, _)) => any,
@@ -78,8 +79,8 @@ impl BrokerAddresses {
         })
     }
 
-    /// Runs `work` until it succeeds, each time with new metadata. Fails on an error that is not retriable, or if
-    /// errors last longer than `limit`.
+    /// Calls `work` until it succeeds, and reloads the cluster metadata before each attempt. Fails on an error that is
+    /// not retriable, or once `limit` has passed since the first error.
     pub async fn retry<T>(
         &self,
         limit: Duration,

@@ -78,8 +78,8 @@ impl ClusterAdmin {
             .collect())
     }
 
-    /// The sequence number after the last batch of a producer in a partition; 0 without one. Reads the whole log, and
-    /// fails if its leader does not answer.
+    /// Returns the sequence number that the producer's next batch in this partition must have, or 0 if the log has no
+    /// batch of that producer. Reads the whole log, and fails if the partition's leader does not answer.
     pub async fn next_sequence(
         &self,
         topic: &str,

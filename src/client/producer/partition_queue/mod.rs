@@ -87,11 +87,11 @@ impl PartitionQueue {
         }
     }
 
-    /// Adds `record` to the open batch, and returns how many records were pushed before it. `at` is the time at which
-    /// the record was due to be sent.
+    /// Adds `record` to the current batch, or to a new one if the batch would exceed `max_batch` bytes. Returns the
+    /// record's number in this partition, from 0. `at` is the time from which its latency is measured.
     ///
-    /// If the batch would exceed `max_batch` bytes, first closes it and opens a new one. Closing is not possible while
-    /// the queue waits for a producer id; then nothing is added and `None` is returned.
+    /// Returns `None` and adds nothing if the current batch is full but cannot be finished yet, because the producer id
+    /// for its header is missing.
     pub fn push(&mut self, record: NewRecord<'_>, at: Instant, max_batch: usize) -> Option<u64> {
         if !self.open.is_empty() && self.open.size() + record.size() > max_batch {
             self.seal();
@@ -180,7 +180,7 @@ impl PartitionQueue {
         self.draining = true;
     }
 
-    /// Removes and returns the sealed batches that are waiting to be sent. Batches in flight are not removed.
+    /// Abandons and returns the finished batches that are waiting to be sent. Batches in flight stay in the queue.
     ///
     /// An idempotent producer then needs a new producer id, because its sequence numbers may have a gap.
     pub fn give_up(&mut self) -> VecDeque<SealedBatch> {
@@ -188,8 +188,9 @@ impl PartitionQueue {
         std::mem::take(&mut self.ready)
     }
 
-    /// Enforces the delivery timeout: if the oldest queued record was due to be sent at or before `due_at`, removes and
-    /// returns all queued batches. Removes nothing while a batch is in flight.
+    /// Enforces the delivery timeout: if the oldest queued record has expired, removes and returns all queued batches.
+    /// A record has expired if its scheduled send time is at or before `due_at`. Removes nothing while a batch is in
+    /// flight.
     pub fn expire(&mut self, due_at: Instant) -> VecDeque<SealedBatch> {
         let oldest = self.ready.front().map(|batch| batch.due_at);
         let expired = oldest
@@ -215,8 +216,8 @@ impl PartitionQueue {
 
     /// Whether the queue needs a new producer id before it can send.
     ///
-    /// Abandoning batches with [`Self::give_up`] can make the old id unusable. This call discards such an id once no
-    /// batch is in flight.
+    /// Batches abandoned by [`Self::give_up`] can leave a gap in the sequence numbers, which makes the current id
+    /// unusable. As a side effect, this call discards such an id if no batch is in flight.
     pub fn wants_identity(&mut self) -> bool {
         if self.spent && self.in_flight.is_empty() {
             self.spent = false;
@@ -239,8 +240,8 @@ impl PartitionQueue {
 
     /// Forgets the partition's leader after a failed request to `broker`. Does nothing if `broker` is not the leader.
     ///
-    /// If the request timed out, pass a deadline in `silent`, and otherwise `None`. Until that deadline, the queue
-    /// avoids the unresponsive leader by ignoring metadata with the same leader and epoch.
+    /// If the request timed out, set `silent` to the time until which to avoid this broker; otherwise pass `None`.
+    /// Until that time, the queue ignores metadata that still names the same leader and epoch.
     pub fn lose_leader(&mut self, broker: NodeId, silent: Option<Instant>) {
         if let Route::Known(leader) = self.route
             && leader.node == broker
@@ -255,8 +256,8 @@ impl PartitionQueue {
         matches!(self.route, Route::Unknown { .. })
     }
 
-    /// Adopts `named`, the leader from a Metadata response, if the partition has no known leader. Ignores a leader that
-    /// recently failed to respond. Returns whether `named` was adopted.
+    /// Sets the partition's leader from a Metadata response, and returns whether it was set. `named` is the leader in
+    /// that response. It is ignored if a leader is already known, or if it is the one that recently failed to respond.
     pub fn update_leader(&mut self, named: Leader, now: Instant) -> bool {
         let Route::Unknown { silent } = self.route else {
             return false;

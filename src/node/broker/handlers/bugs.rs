@@ -115,8 +115,8 @@ pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
     }
 }
 
-/// Whether the planted bug `out-of-range-once` rejects this fetch. The bug rejects one fetch per process: the first
-/// that has `max_bytes` above 1 and is served by a follower.
+/// Whether the planted bug `out-of-range-once` rejects this fetch with `OffsetOutOfRange`. That happens only on a
+/// follower, and at most once per process.
 pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
     static HAS_REJECTED: AtomicBool = AtomicBool::new(false);
     planted(Bug::OutOfRangeOnce)

@@ -25,9 +25,9 @@ pub fn epoch_of(serving: ServingRole) -> i32 {
     }
 }
 
-/// Compares the client's leader epoch with the replica's (KIP-320). A client that does not know the
-/// epoch sends -1. Fails with `FencedLeaderEpoch` if the client's is older, and `UnknownLeaderEpoch`
-/// if it is newer.
+/// Checks the leader epoch in a client's request against this replica's epoch, taken from `serving` (KIP-320). Fails
+/// with `FencedLeaderEpoch` if the client's is older, and `UnknownLeaderEpoch` if it is newer. A negative
+/// `client_epoch` means "unknown" and always passes.
 pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
     let epoch = epoch_of(serving);
     match client_epoch {

@@ -53,8 +53,8 @@ impl OffsetQuery {
 /// Handles ListOffsets: looks up the requested offset of each partition, such as the earliest or latest. A partition
 /// gets an error code unless a majority of its replicas confirms that this node leads it.
 ///
-/// Ignores the request's replica id, because kafka-python consumers send 0 instead of -1. Treating them as replicas
-/// would show them offsets beyond the high watermark.
+/// Treats every sender as a consumer, and so reveals no offset beyond the high watermark. The request's replica id
+/// cannot tell consumers from replicas, because kafka-python consumers send 0 instead of -1.
 pub async fn handle(
     cx: &HandlerContext,
     version: i16,

@@ -77,8 +77,9 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// The brokers to list in responses, ordered by id. A broker that has failed stays in the list for a grace period
-    /// (`defaults::FAILED_BROKER_LISTED_FOR`).
+    /// The brokers to list in responses, ordered by id. A failed broker stays listed for
+    /// `defaults::FAILED_BROKER_LISTED_FOR`, because librdkafka's transactions can hang if a coordinator disappears at
+    /// once.
     pub fn brokers(&self) -> Vec<Endpoint> {
         let nodes = self.spec.node_ids().into_iter();
         nodes

@@ -46,7 +46,8 @@ impl Cluster {
     /// Starts moving a partition's replicas to other nodes, or cancels the move if `new.replicas` is `None` (KIP-455).
     /// Returns once the change is stored in the cluster metadata, without waiting for the move.
     ///
-    /// Fails if the partition is deleted or never had a leader, there is no move to cancel, or `deadline` passes.
+    /// Fails if the topic was deleted, the partition is still waiting for its first leader, there is no move to cancel,
+    /// or `deadline` passes.
     pub async fn reassign(&self, new: NewReplicas, deadline: Instant) -> Result<(), ApiError> {
         let (topic, partition) = (new.partition.topic, new.partition.partition);
         let command = match new.replicas {

@@ -80,10 +80,8 @@ impl RecoveringReplica {
     /// voters' reports about their logs.
     ///
     /// Returns `None` until all other voters have reported, because any of them could be a leader that still relies on
-    /// this replica for the lost entries.
-    ///
-    /// Also returns `None` if the voters that have lost track of their log end could form a majority. The reports could
-    /// then miss committed entries. A new Raft group is exempt, because it had no entries to lose.
+    /// this replica for the lost entries. Also returns `None` if so many voters have lost data that the reports could
+    /// miss a committed entry.
     pub fn conclusion(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
         let complete = self.reports.values().filter(|report| report.knows_end());
@@ -128,8 +126,8 @@ impl RecoveringReplica {
         self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
     }
 
-    /// Returns the other Raft voters whose log end this recovering replica still does not know. They have either not
-    /// responded, or may have lost entries themselves.
+    /// Returns the other Raft voters from which this recovering replica has no reliable report of where their log ends.
+    /// Such a voter either has not responded, or cannot give a reliable report because it may have lost entries too.
     pub fn missing(&self) -> Vec<NodeId> {
         let knows = |node: &NodeId| self.reports.get(node).is_some_and(ReplicaReport::knows_end);
         let others = self.others.iter().copied();
@@ -170,11 +168,10 @@ impl RecoveringReplica {
         })
     }
 
-    /// Decides whether this replica must repair a Raft group in which no member can win an election, for example
-    /// because all logs are empty. The repair makes all members voters. Returns the new term for the repair, or `None`
-    /// if this replica must not do it.
+    /// Decides whether this replica must unblock a Raft group in which no replica can win an election, by forcibly
+    /// making all replicas voters. Returns the new term in which to do so, or `None` if this replica must not act.
     ///
-    /// Only the replica with the most up-to-date log does the repair, after all others have reported their log ends.
+    /// Only the replica with the most up-to-date log may act, and only after all others have reported their log ends.
     pub fn term_to_force_voters(&self) -> Option<u64> {
         let me = self.own.member.node();
         let is_behind = |(node, report): (&NodeId, &ReplicaReport)| {

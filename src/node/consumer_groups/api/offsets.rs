@@ -88,12 +88,12 @@ pub fn is_all_unknown(checked: &[Result<OffsetChange, ResponseError>]) -> bool {
     checked.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
 }
 
-/// Returns the error code for one partition of an offset commit. `checked` is the result of validating the offset, and
-/// `stored` is the result of writing the commit.
+/// Returns the error code for one partition of an offset commit, or 0 on success. `checked` is the result of validating
+/// the offset, and `stored` is the result of writing the commit.
 ///
-/// If both failed, the validation error normally wins. The write error wins if it is `NotCoordinator` or
-/// `CoordinatorLoadInProgress`, because the validation may then have used stale metadata. It also wins over
-/// `OffsetMetadataTooLarge`, as in Kafka.
+/// If both failed, returns the validation error, with two exceptions. The write errors `NotCoordinator` and
+/// `CoordinatorLoadInProgress` take precedence, because the validation may have used stale topic metadata. Any write
+/// error takes precedence over `OffsetMetadataTooLarge`, because Kafka checks the group before it checks that size.
 pub fn commit_code(
     checked: &Result<OffsetChange, ResponseError>,
     stored: Result<(), ResponseError>,

@@ -52,11 +52,12 @@ impl Coordinator {
         push_in_pieces(id, records, WriteCompletion::Removal { request }, effects);
     }
 
-    /// Handles OffsetDelete (KIP-496): deletes the offsets that the consumer group `id` has committed for the `(topic,
-    /// partition)` pairs in `offsets`. The client's `request` completes once the deletion is stored.
+    /// Handles OffsetDelete (KIP-496): deletes the committed offsets of the consumer group `id`. `offsets` selects them
+    /// as `(topic, partition)` pairs.
     ///
-    /// Returns one result per pair, without waiting. A pair fails if a member subscribes to its topic. The whole call
-    /// fails if the group is unknown, or if its members do not use the consumer protocol.
+    /// Immediately returns one result per pair; the client's `request` completes later, once the deletion is stored. A
+    /// pair fails if a member subscribes to its topic. The whole call fails if the group is unknown, or if its members
+    /// do not use the consumer protocol.
     pub fn delete_offsets(
         &mut self,
         id: &str,
@@ -127,9 +128,8 @@ impl Coordinator {
         }
     }
 
-    /// Whether the cluster metadata is unchanged since [`Self::purge_topics`] last removed the committed offsets of
-    /// deleted topics, so that it need not run again. `applied` is the index of the last applied entry of the metadata
-    /// log.
+    /// Whether [`Self::purge_topics`], which removes the committed offsets of deleted topics, has already run for the
+    /// current cluster metadata. `applied` is the index of the last applied entry of the metadata log.
     pub fn is_purged_at(&self, applied: u64) -> bool {
         self.purged_at == Some(applied)
     }

@@ -7,8 +7,8 @@ use crate::node::coordinator::ReplayMode;
 
 impl Coordinator {
     /// Applies a record from `__consumer_offsets` that sets or deletes a committed offset of the consumer group `id`.
-    /// Setting an offset creates the group if it does not exist. `mode` says whether the coordinator is still loading
-    /// or already serves requests.
+    /// Setting an offset creates the group if it does not exist. If `mode` is `CatchUp`, the coordinator already serves
+    /// requests, so the timer for the group's next timeout is updated, too.
     pub fn replay_offset(
         &mut self,
         id: &str,

@@ -83,7 +83,8 @@ impl Coordinator {
     /// Starts an offset commit for the consumer group `id` by adding a log write to `effects`. If the commit is
     /// rejected, adds an error response instead.
     ///
-    /// Creates a missing group if `committer` has no generation, as with manual partition assignment.
+    /// A consumer that assigns its own partitions commits without joining the group, and so without a generation. Such
+    /// a commit creates the group if it does not exist.
     pub fn commit(
         &mut self,
         id: &str,

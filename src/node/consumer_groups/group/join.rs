@@ -269,12 +269,12 @@ impl ConsumerGroup {
         joined
     }
 
-    /// Responds to `request`, the JoinGroup of a restarted static member (KIP-345), if it is still pending. `result`
-    /// says whether the member's new id was stored. Adds the response to `effects`: `joined` on success, and the error
-    /// otherwise.
+    /// Completes the JoinGroup request of a restarted static member (KIP-345) after the attempt to store its new member
+    /// id. `result` is the outcome of that write. Queues the response in `effects`: `joined` if the write succeeded,
+    /// and its error otherwise.
     ///
-    /// If a rebalance has started since the request arrived, `joined` is not sent. The member then gets its response
-    /// from that rebalance.
+    /// Queues nothing if `request` is no longer pending. A success is also not reported during a rebalance, which sends
+    /// its own response.
     pub fn static_rejoined(
         &mut self,
         request: RequestId,

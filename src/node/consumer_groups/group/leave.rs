@@ -122,8 +122,8 @@ impl ConsumerGroup {
         self.try_complete_join(effects);
     }
 
-    /// Removes the member `id` without starting a rebalance. Returns which of its requests, if any, still awaits a
-    /// response. Returns `None` if the member is unknown.
+    /// Removes the member `id` without starting a rebalance. Returns its unanswered JoinGroup or SyncGroup request, or
+    /// `PendingRequest::Nothing` if it has neither. Returns `None` if the member is unknown.
     pub fn forget_member(&mut self, id: &str) -> Option<super::PendingRequest> {
         let member = self.members.remove(id)?;
         self.unsynced.remove(id);

@@ -104,8 +104,9 @@ impl Member {
         matches!(self.waiting, PendingRequest::Join(_))
     }
 
-    /// When the member's session expires. `None` while an established member waits for a JoinGroup or SyncGroup
-    /// response. A new member always has a deadline, because its client may be gone before the first join completes.
+    /// When the member's session expires. `None` while the member waits for a JoinGroup or SyncGroup response, because
+    /// the session cannot expire then. The exception is a member's first join, which has a deadline so that abandoned
+    /// joins are cleaned up.
     pub fn deadline(&self) -> Option<Instant> {
         let waits_for_us = self.waiting != PendingRequest::Nothing && !self.is_new;
         (!waits_for_us).then_some(self.expires)

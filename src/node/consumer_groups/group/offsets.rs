@@ -156,9 +156,9 @@ impl GroupOffsets {
         }
     }
 
-    /// Finishes the offset write that [`Self::begin`] started. `stored` is the result of the log append; on an error,
-    /// the changes are dropped. If `producer` is set, the changes take effect only when that producer's transaction
-    /// commits.
+    /// Applies `changes` to the consumer group's offsets after the log write announced with [`Self::begin`] has
+    /// finished. `stored` is the result of that write; on an error, the changes are dropped. `producer` is the producer
+    /// id if the write is transactional; the changes then wait until the transaction commits.
     pub fn end(
         &mut self,
         changes: Vec<OffsetChange>,
@@ -269,9 +269,9 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Topics that members subscribe to. Offsets of these topics must not be deleted.
+    /// Returns the topics that the group's members subscribe to. Their committed offsets must not be deleted.
     ///
-    /// Returns `NonEmptyGroup` if there are members whose metadata is not in the consumer format.
+    /// Fails with `NonEmptyGroup` if a member's subscription cannot be decoded, because any topic may then be in use.
     pub fn topics_in_use(&self) -> Result<BTreeSet<String>, ResponseError> {
         let mut topics = BTreeSet::new();
         for member in self.members.values() {

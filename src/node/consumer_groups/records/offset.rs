@@ -49,7 +49,8 @@ impl OffsetValue {
         writer.finish()
     }
 
-    /// Reads versions 0 to 4. Fails on other versions and on truncated or malformed bytes.
+    /// Decodes the value of an offset commit record in `__consumer_offsets`. Fails if its version is not 0 to 4, or the
+    /// bytes are truncated or malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;

@@ -190,22 +190,22 @@ impl<'a> Reader<'a> {
         self.take(len)
     }
 
-    /// Reads the length of an array. Fails if the rest of the record is too short for that many
-    /// elements of `least` bytes each.
+    /// Reads the element count of an array. `least` is the minimum size of an element, in bytes. Fails if the count is
+    /// negative, or the rest of the record is too short for that many elements.
     pub fn count(&mut self, least: usize) -> Result<usize, RecordError> {
         let count = usize::try_from(self.i32()?).map_err(|_| RecordError::Length)?;
         self.checked_count(count, least)
     }
 
-    /// Reads the 32-bit length of a nullable array; 0 for null. Fails if the rest of the record is too short for that
-    /// many elements of `least` bytes each.
+    /// Reads the 32-bit element count of a nullable array; 0 for null. `least` is the minimum size of one element in
+    /// bytes. Fails if the rest of the record is too short to hold all elements.
     pub fn nullable_count(&mut self, least: usize) -> Result<usize, RecordError> {
         let count = usize::try_from(self.i32()?).unwrap_or(0);
         self.checked_count(count, least)
     }
 
-    /// Reads the varint length of a compact array; 0 for null. Fails if the rest of the record is too short for that
-    /// many elements of `least` bytes each.
+    /// Reads the element count of a Kafka compact array; 0 for a null array. `least` is the minimum size of an element
+    /// in bytes. Fails if the rest of the record is too short to hold all elements.
     pub fn compact_count(&mut self, least: usize) -> Result<usize, RecordError> {
         let count = self.varint()?.saturating_sub(1) as usize;
         self.checked_count(count, least)

@@ -84,8 +84,8 @@ pub struct Chunk {
     batches: Vec<Bytes>,
 }
 
-/// Updates a running coordinator's state with `missed`, the batches in its log that it has not applied yet. These are
-/// transaction markers, or writes that were stored although they reported an error. Fails if a batch cannot be decoded.
+/// Updates a running coordinator's state with `missed`, the batches in its log that it has not applied yet, such as
+/// transaction markers. Fails if a batch cannot be decoded.
 pub fn catch_up(
     coordinator: &mut impl StateMachine,
     missed: &[Chunk],

@@ -81,7 +81,8 @@ impl MemoryLog {
         self.unreadable.store(true, Ordering::Relaxed);
     }
 
-    /// From now on the high watermark moves without notifying its watchers.
+    /// Stops notifying watchers when the high watermark advances. Tests use this to add records that the coordinator
+    /// does not notice right away.
     pub fn mute_high_watermark_updates(&self) {
         self.still.store(true, Ordering::Relaxed);
     }

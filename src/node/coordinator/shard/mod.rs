@@ -66,8 +66,11 @@ pub struct CoordinatorShard<M: StateMachine, L> {
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
-    /// Creates a coordinator that stores its state in `log`. It serves requests only while [`CoordinatorShard::run`] is
-    /// running. `create` builds an empty state. `applied` is notified when the log is loaded and after each append.
+    /// Creates a group or transaction coordinator that stores its state in `log`. It serves requests only while
+    /// [`CoordinatorShard::run`] is running.
+    ///
+    /// `create` builds the empty state machine into which the log is loaded. `applied` is notified after that load and
+    /// after each append.
     pub fn new(
         log: Arc<L>,
         create: impl Fn() -> M + Send + Sync + 'static,
@@ -83,8 +86,9 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// Returns a guard that keeps a late write from being appended after its transaction has ended (KIP-890). An append
-    /// with the guard fails if this partition has received a commit or abort marker for `producer_id` since this call.
+    /// Returns a guard that keeps a late write out of the coordinator's log after its transaction has ended (KIP-890).
+    /// Pass the guard to the append, which then fails if the log has received a commit or abort marker for
+    /// `producer_id` in the meantime.
     pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         self.log.transaction_guard(producer_id)
     }
@@ -113,8 +117,9 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.with_active(|active| active.apply(request))
     }
 
-    /// Runs `request` on the coordinator's state and waits for its response; `None` if that takes longer than `wait`.
-    /// Fails if this node is not the coordinator, is still loading the log, or has too many queued writes.
+    /// Calls `request` with the coordinator's state machine, and waits for the response to that request. Returns `None`
+    /// if there is no response within `wait`. Fails if this node is not the coordinator, is still loading its state
+    /// from the log, or has too many queued writes.
     pub async fn submit(
         &self,
         wait: Duration,

@@ -134,11 +134,11 @@ impl Campaign {
         }
     }
 
-    /// Postpones this node's campaign because another node has started an election in `term`, whose winner should not
-    /// be deposed. `jitter` is a random number from 0 to 1 that lengthens the delay.
+    /// Postpones this node's campaign so that it does not disrupt the election that another node has started in `term`.
+    /// `jitter` is a random number from 0 to 1 that lengthens the delay.
     ///
-    /// Does nothing if this node has already campaigned or postponed in `term` or later. Also ignores terms up to
-    /// `confirmed_term`, the latest term whose election is known to be over.
+    /// Does nothing if that election is already over (`term <= confirmed_term`), or if this node has already campaigned
+    /// or backed off in `term` or later.
     pub fn back_off(&mut self, term: u64, confirmed_term: u64, now: Instant, jitter: f64) {
         if term > self.term.max(confirmed_term) {
             self.term = term;
@@ -179,10 +179,11 @@ impl Campaign {
         self.decide_at = Some(pause + POSITION_TIMEOUT);
     }
 
-    /// Simulates a slow failover (`election.delay.ms`) by postponing this node's campaign until `now + delay`. Call
-    /// this when the leader is lost, before [`Self::start_exchange`].
+    /// Simulates a slow failover (`election.delay.ms`): keeps this node from starting an election until `now + delay`.
+    /// Call this when the leader is lost, before [`Self::start_exchange`] begins to compare the voters' logs.
     ///
-    /// Does nothing if `view` shows no failed leader to wait for: the last leader is unknown or has already restarted.
+    /// The delay stands for the time to detect a silent leader. It is therefore skipped if `view` has no previous
+    /// leader, or shows that the leader has already restarted.
     pub fn delay(&mut self, now: Instant, view: &VoterView<'_>, delay: Duration) {
         if !delay.is_zero()
             && self.decide_at.is_none()
@@ -211,10 +212,10 @@ impl Campaign {
             .collect()
     }
 
-    /// Whether this campaign may be discarded when no election seems necessary. True once this node has begun to
-    /// exchange log positions ([`Self::start_exchange`]), or after 150 ms.
+    /// Whether a node that sees no need for an election may discard this campaign.
     ///
-    /// Until then, the campaign keeps the log positions of voters that noticed a leader failure before this node did.
+    /// A new campaign is kept for 150 ms, because it may hold log positions from voters that noticed a leader failure
+    /// before this node did. After [`Self::start_exchange`], it may be discarded at any time.
     pub fn is_over(&self, now: Instant) -> bool {
         self.decide_at.is_some() || now >= self.since + RETRY
     }
@@ -224,11 +225,12 @@ impl Campaign {
         self.log_ends.insert(from, end);
     }
 
-    /// Schedules this node's Raft campaign, once all reachable voters have reported where their logs end or the wait
-    /// for them has timed out. `end` is where this node's log ends; `None` if it is empty.
+    /// Decides whether this node should start a Raft election, by comparing its log with those of the reachable voters.
+    /// `end` is where this node's log ends; `None` if it is empty. Does nothing while still waiting for the voters to
+    /// report their log ends.
     ///
-    /// If a reachable voter has a longer log, a campaign would only raise the term. This node then compares the logs
-    /// again after `RETRY * (1 + jitter)`.
+    /// Schedules the election if none of them has a longer log. Otherwise schedules another comparison, after a pause
+    /// that `jitter`, a random number from 0 to 1, lengthens.
     pub fn decide(
         &mut self,
         now: Instant,

@@ -188,8 +188,8 @@ impl Detector {
         reached.map(|(id, _)| *id)
     }
 
-    /// Returns the longest time by which the failure detector's own timer recently fired late. It covers the current
-    /// and the previous [`LATENESS_PERIOD`].
+    /// Returns the longest recent delay of the failure detector's own timer. Delays are tracked in windows of
+    /// [`LATENESS_PERIOD`], and the result covers the current window and the previous one.
     pub fn worst_lateness(&self) -> Duration {
         self.lateness.current.max(self.lateness.previous)
     }

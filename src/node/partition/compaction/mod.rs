@@ -54,8 +54,8 @@ pub struct Compaction {
 }
 
 impl Compaction {
-    /// Creates the log compaction state for this node's replica of the partition `group`. `producers` is that
-    /// partition's producer and transaction state. Compaction passes run on `thread`.
+    /// Creates the log compaction state for this node's replica of a partition. `group` is the partition's Raft group,
+    /// and `producers` is its producer and transaction state. The compaction work runs on `thread`.
     pub fn new(
         group: Arc<RaftGroup>,
         producers: SharedProducers,
@@ -74,11 +74,11 @@ impl Compaction {
         }
     }
 
-    /// Drives log compaction; call it every second. The leader proposes through Raft up to which offset to compact, and
-    /// each replica then compacts its own log.
+    /// Starts any log compaction work that is due; call it every second. The leader proposes through Raft how far to
+    /// compact, and each replica then compacts its own log.
     ///
-    /// `term` is the Raft term in which this replica leads and accepts appends, or else `None`. `stable` is the last
-    /// stable offset.
+    /// `term` is the current Raft term if this replica leads and accepts appends, and `None` otherwise. `stable` is the
+    /// partition's last stable offset.
     pub fn tick(&mut self, configs: &TopicConfigs<'_>, term: Option<u64>, stable: i64) {
         self.release_entries();
         if self.is_running() {

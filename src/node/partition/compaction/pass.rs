@@ -36,8 +36,8 @@ fn progress(log: &GroupLog) -> (i64, i64) {
     (upto.max(log.log_start()), tombstones_upto)
 }
 
-/// Compacts the log up to the offsets that the leader has planned. `producers` says which transactions were aborted,
-/// and `segment_bytes` is the target size of the new segments. Fails if a segment cannot be read or written.
+/// Compacts a replica's log as far as the partition leader has requested. `producers` says which transactions were
+/// aborted, and `segment_bytes` is the target size of the new segments. Fails if a segment cannot be read or written.
 pub fn run(log: &GroupLog, producers: &SharedProducers, segment_bytes: u64) -> io::Result<()> {
     while is_due(log) {
         run_round(log, producers, segment_bytes)?;

@@ -132,11 +132,11 @@ impl Default for ProducerTable {
 
 impl ProducerTable {
     /// Checks by sequence number whether the batch that `key` identifies is new or a duplicate (KIP-98). `in_flight`
-    /// lists the batches that are proposed to Raft but not applied yet, oldest first.
+    /// lists the batches that are proposed to Raft but not applied yet, oldest first. `forgotten` is the producer id
+    /// below which the partition may have dropped the state of producers.
     ///
     /// Fails if the producer epoch is stale or the sequence number is out of order. An unknown producer must start at
-    /// sequence 0, unless the partition may have dropped its earlier state (KIP-360). That is assumed for all producer
-    /// ids below `forgotten`.
+    /// sequence 0, unless its state may have been dropped (KIP-360).
     pub fn check<'a>(
         &self,
         key: &BatchKey,
@@ -186,11 +186,11 @@ impl ProducerTable {
         })
     }
 
-    /// Whether data loss on this partition could explain a gap in sequence numbers before the batch `key`. `loss` is
-    /// the first offset that the partition lost.
+    /// Whether data loss on this partition could explain a gap in a producer's sequence numbers. `key` identifies the
+    /// incoming batch, and `loss` is the first offset that the partition lost.
     ///
-    /// True if the producer's last stored batch starts before `loss`, unless that batch already reaches the last
-    /// sequence number of `key` in the same producer epoch.
+    /// True if the producer's last stored batch predates the loss, and the incoming batch is not a retry of one that
+    /// was already stored.
     pub fn may_have_lost_batches(&self, key: &BatchKey, loss: i64) -> bool {
         self.by_id.get(&key.producer).is_some_and(|known| {
             let last = known.batches.back();
@@ -243,8 +243,8 @@ impl ProducerTable {
         }
     }
 
-    /// Marks the batch's producer as active without tracking a sequence number. Used for batches that a group
-    /// coordinator writes on a producer's behalf, which have none.
+    /// Marks the batch's producer as active. Use this for a batch without sequence numbers, such as one that a group
+    /// coordinator writes on a producer's behalf.
     pub fn note_without_sequence(&mut self, header: &BatchHeader) {
         self.active(header.producer_id, header.producer_epoch);
     }

@@ -29,8 +29,8 @@ pub fn encode_for(to: MemberId, request: &impl Serialize) -> Bytes {
     encode_with_data(to, request, &[])
 }
 
-/// Removes and returns the member id at the front of a Raft request. Call this before decoding the rest. Fails if the
-/// request is shorter than 8 bytes.
+/// Removes the recipient's member id from the front of an encoded Raft request, and returns it. Call this before
+/// decoding the rest. Fails if the request is shorter than the id's 8 bytes.
 pub fn take_member(request: &mut Bytes) -> io::Result<MemberId> {
     Ok(MemberId(request.try_get_u64()?))
 }

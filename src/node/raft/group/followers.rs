@@ -18,8 +18,8 @@ impl RaftGroup {
         }
     }
 
-    /// Sends an extra Raft heartbeat if a follower missed a request and is reachable again. An idle Raft group sends no
-    /// periodic heartbeats, so a restarted follower might otherwise not learn the commit index.
+    /// Sends the commit index in a Raft heartbeat if a follower missed an AppendEntries request and is reachable again.
+    /// An idle Raft group sends no periodic heartbeats, so that follower might otherwise never learn the index.
     ///
     /// Does nothing if this node is not the leader or the group is shutting down.
     pub async fn repeat_commit_index(&self, is_reachable: impl Fn(NodeId) -> bool) {
@@ -51,11 +51,12 @@ impl RaftGroup {
         }
     }
 
-    /// Gives up leadership, so that the voters elect a leader in the next term. Call this when a leadership transfer to
-    /// the node `to` has failed, because openraft then accepts no more entries in the current term.
+    /// Gives up leadership after a failed leadership transfer to the node `to`. This is needed because openraft accepts
+    /// no more entries in a term once a transfer has begun. Does nothing if this node is not the leader. Errors are
+    /// only logged.
     ///
-    /// Ends the term by voting for `to` in the next one. This is safe, because `to` still needs an up-to-date log to
-    /// win. Does nothing if this node is not the leader. An error from openraft is only logged.
+    /// Steps down by voting for `to` in the next term. The vote is safe, because `to` still needs an up-to-date log to
+    /// win.
     pub async fn step_down(&self, to: NodeId) {
         let status = self.status();
         if !status.leads {

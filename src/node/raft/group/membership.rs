@@ -111,14 +111,15 @@ impl RaftGroup {
         Members::of(&metrics.borrow_watched().membership_config)
     }
 
-    /// Whether this replica is a voter of the Raft group, according to its own log. Compares member ids, because the
-    /// log may still list an earlier replica that ran on the same node.
+    /// Whether the Raft membership in this replica's log lists this replica as a voter. An earlier replica on the same
+    /// node does not count.
     pub fn is_voter(&self) -> bool {
         self.voter_on(self.me()) == Some(self.me)
     }
 
-    /// Returns the Raft group's voters as this replica knows them. There is normally one set, but an old and a new one
-    /// during a membership change (joint consensus). The result is empty right after the replica starts.
+    /// Returns the Raft group's sets of voters, as this replica knows them. There is normally one set. During a
+    /// membership change there are two, the old and the new (joint consensus). There is none until openraft has first
+    /// reported the membership.
     pub fn configurations(&self) -> Vec<Vec<MemberId>> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -189,10 +190,10 @@ impl RaftGroup {
     }
 
     /// Adds or removes learners, or replaces the voters, as `change` says. Waits until the new membership is committed.
-    /// Fails if the current membership is not `members`, this node no longer leads in `term`, or the Raft group has
-    /// stopped.
+    /// Fails if the current membership differs from `members`, this node no longer leads in `term`, or the Raft group
+    /// has stopped.
     ///
-    /// The caller must not cancel this future (see [`RaftGroup::begin_call`]).
+    /// Do not cancel this future: during shutdown, that can make openraft panic (see [`RaftGroup::begin_call`]).
     pub async fn change_members(
         &self,
         members: &Members,

@@ -230,6 +230,7 @@ impl RaftGroup {
         self.first_term
     }
 
+    /// Subscribes to changes of the Raft group's term and leader, as this node sees them.
     pub fn watch_status(&self) -> watch::Receiver<RaftStatus> {
         self.status.clone()
     }
@@ -279,8 +280,8 @@ impl RaftGroup {
         })
     }
 
-    /// Proposes `data` as a Raft entry of `term` in a background task. Failures are ignored, so use this only for
-    /// entries that the next leader would propose again.
+    /// Proposes `data` as a Raft entry of `term`, without waiting for the result. The entry can be lost without notice,
+    /// for example when the leader changes. Use this only for entries that would then be proposed again.
     pub fn propose_in_task(self: &Arc<Self>, data: Bytes, term: u64) {
         let group = Arc::clone(self);
         self.spawn(async move {
@@ -295,15 +296,13 @@ impl RaftGroup {
         });
     }
 
-    /// Returns a guard to hold during any openraft call whose future may be dropped. Returns `None` once the group is
-    /// shutting down.
+    /// Returns a guard that makes [`RaftGroup::shutdown`] wait. Hold it during any openraft call that may be canceled.
+    /// Returns `None` once the group is shutting down.
     ///
-    /// The guard prevents a panic in openraft. After openraft's main task has ended, the first call joins that task. If
-    /// that call is canceled, the next one panics. So [`RaftGroup::shutdown`] waits for all guards before it ends the
-    /// task.
+    /// The guard prevents a panic: if a call is canceled after openraft's main task has ended, the next call panics.
     ///
-    /// Never hold the guard while waiting for a commit. After a topic is deleted, the followers may stop first. The
-    /// leader would then wait forever, and its node could not start or stop any other replica.
+    /// Never hold the guard while waiting for a commit. If the followers have already stopped, as after a topic
+    /// deletion, the shutdown would wait forever. This node could then not start or stop any other replica.
     pub async fn begin_call(&self) -> Option<CallGuard<'_>> {
         let open = self.open.read().await;
         (*open == AcceptsCalls::Yes).then_some(CallGuard { _held: open })
@@ -401,7 +400,7 @@ impl RaftGroup {
         }
     }
 
-    /// Spawns `task` in the background on the node's `TaskTracker`.
+    /// Runs `task` as one of this node's background tasks. Stopping the Raft group does not cancel it.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(task);
     }
@@ -421,6 +420,8 @@ impl RaftGroup {
         self.me.node()
     }
 
+    /// Returns the underlying openraft handle. Canceling a call on it during shutdown can make openraft panic;
+    /// [`Self::begin_call`] guards against that.
     pub fn raft(&self) -> &Raft<TypeConfig, GroupStateMachine> {
         &self.raft
     }

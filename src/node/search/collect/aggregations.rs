@@ -124,8 +124,9 @@ impl AggregationRequest {
         truncated.map_err(|error| failed(&error))
     }
 
-    /// Merges the aggregation results that `split` has collected from one part of the search index into the running
-    /// total `all`, which starts as `None`. Fails if the results are too large or cannot be merged.
+    /// Adds the aggregation results from one part of the search index to a running total. `split` is that part's
+    /// collector. `all` is the total, and is `None` before the first call. Fails if the results are too large or cannot
+    /// be merged.
     pub fn join(
         &self,
         all: &mut Option<IntermediateAggregationResults>,
@@ -166,10 +167,11 @@ impl AggregationRequest {
     }
 }
 
-/// Merges the partial aggregation results `parts` of a search into one; `None` if `parts` is empty. `requested` is the
-/// request's `aggs` JSON. `at` selects how many buckets a `terms` aggregation keeps.
+/// Merges a search's partial aggregation results into one; `None` if `parts` is empty. `requested` is the request's
+/// `aggs` JSON. `at` selects the limit at which the bucket lists of `terms` aggregations are truncated.
 ///
-/// Fails if `requested` or a part is malformed, or if the result needs too much memory or too many buckets.
+/// Fails if `requested` or a partial result is malformed, or if merging exceeds the memory or bucket limit for
+/// aggregations.
 pub fn joined(
     parts: Vec<SerializedAggregations>,
     requested: &Value,
@@ -195,8 +197,9 @@ fn merged(
     Ok(all)
 }
 
-/// Merges the aggregation results of all partitions into the final result. `requested` is the JSON that defines the
-/// aggregations. Fails if that cannot be parsed, a part cannot be decoded, or a memory or bucket limit is exceeded.
+/// Merges `parts`, the aggregation results of the searched partitions, into the final result. `requested` is the JSON
+/// that defines the aggregations. Fails if either input is malformed, or if the result needs more than `MEMORY` bytes
+/// or has more buckets than `BUCKETS`.
 pub fn conclude(
     parts: Vec<SerializedAggregations>,
     requested: &Value,

@@ -26,7 +26,7 @@ pub struct TopHits {
 }
 
 impl TopHits {
-    /// Collects the best `top` hits in the order of `keys`.
+    /// Creates a collector that keeps the search hits that sort first by `keys`. `top` is the number of hits to keep.
     pub fn new(top: usize, keys: SortKeyReader) -> Self {
         Self {
             top,
@@ -84,7 +84,8 @@ impl TopHits {
         self.is_sorted_out = self.kept.len() == self.top;
     }
 
-    /// Returns the best search hits collected so far. Fails if a hit's sort value cannot be read from the index.
+    /// Returns the best search hits collected so far, each with its values for the criteria in `sort`. Fails if such a
+    /// value cannot be read from the index.
     pub fn hits(mut self, sort: &[SortCriterion]) -> Result<Vec<Hit>, SearchError> {
         self.sort_out();
         let keys = &self.keys;

@@ -34,9 +34,9 @@ const STEP: usize = size_of::<IntermediateHistogramBucketEntry>();
 /// Maximum bytes of the sketch (approximate counter) of a `cardinality` aggregation.
 const SKETCH: usize = 2 << 10;
 
-/// Returns a copy of the aggregation request `asked` in which `terms` aggregations keep more buckets per index segment.
-/// That makes the counts more accurate when the segments' results are merged. `room` is the memory budget for all
-/// buckets, in bytes.
+/// Makes the counts of `terms` aggregations more accurate, by letting each index segment keep more buckets before the
+/// results are merged. Returns an adjusted copy of `asked`, which holds the requested aggregations. `room` is the
+/// memory budget for all buckets, in bytes.
 pub fn widened(asked: &Value, room: usize) -> Value {
     let Value::Object(named) = asked else {
         return asked.clone();

@@ -58,8 +58,8 @@ impl SortKeyReader {
         keys.any(|(source, _)| matches!(source, SortKeySource::Score))
     }
 
-    /// Encodes a search hit's relevance score for sorting. Returns the type tag for numbers, and a `u64` that sorts in
-    /// the same order as the score.
+    /// Converts a search hit's relevance score to a sort key: `ValueClass::Number`, and a `u64` that sorts in the same
+    /// order as the score.
     pub fn score(score: Score) -> (ValueClass, u64) {
         (ValueClass::Number, f64::from(score).to_u64())
     }

@@ -34,9 +34,9 @@ pub struct RecordsQuery {
     before: String,
 }
 
-/// Serves the browser page's record list: the topic's last records between the offsets in `query`, newest first. The
-/// response also has each partition's offset range. Its HTTP status is 404 for an unknown topic, and 503 while a
-/// partition has no leader.
+/// Lists a topic's records for the browser page. Responds with the newest records in the offset range that `query`
+/// requests, newest first, and with each partition's start and end offsets. The HTTP status is 404 for an unknown
+/// topic, and 503 while a partition has no leader.
 pub async fn records(State(api): State<SearchApi>, Query(query): Query<RecordsQuery>) -> Response {
     respond(read_page(&api, &query).await)
 }

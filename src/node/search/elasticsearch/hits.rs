@@ -167,8 +167,8 @@ fn total(found: &[(usize, PartitionHits)], request: &SearchRequest) -> Option<Va
     })
 }
 
-/// Builds the Elasticsearch hit for the record `document` from the partition `shard`. The hit has metadata such as
-/// `_id`, and in `_source` the fields of the record's value that `request` selects.
+/// Converts a Kafka record to an Elasticsearch hit. `document` holds the record, and `shard` names its topic and
+/// partition. `request` selects which fields of the record's value appear in the hit's `_source`.
 pub fn body(shard: &Shard, document: Document, request: &SearchRequest) -> HitBody {
     let mut metadata = json!({
         "_index": shard.topic.name,

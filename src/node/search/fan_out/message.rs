@@ -205,10 +205,11 @@ fn found(
 }
 
 impl NodeResponse {
-    /// Encodes this search response for the requesting node. A response over 4 MiB is replaced by an error response,
-    /// because it would block the connection.
+    /// Encodes this search response for the requesting node. A response over 4 MiB would block the connection, so it is
+    /// replaced by an error response.
     ///
-    /// Fails if the encoding has to wait for a thread of `search` beyond the deadline `until`.
+    /// Large responses are encoded on a thread pool that `search` provides. Fails if no thread is free by the deadline
+    /// `until`.
     pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, PeerError> {
         let mut responses = self.responses.iter().flatten();
         let is_small = responses.all(|response| match response {

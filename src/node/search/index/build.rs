@@ -54,9 +54,11 @@ pub enum IndexedParts {
     Metadata,
 }
 
-/// Builds a split (a part of the search index) from the records at `plan.offsets`. `directory` must be empty. Stops
-/// early after `plan.most` records, or when the index writer uses 40 MiB of memory. Fails if the log cannot be read or
-/// the index cannot be written.
+/// Indexes the records of `log` at `plan.offsets` for search, and writes the index into the empty `directory`. Returns
+/// the index and a description of the records that it covers.
+///
+/// Stops early at the record limit `plan.most`, or when the index writer uses 40 MiB of memory. Fails if the log cannot
+/// be read or the index cannot be written.
 pub fn build(
     directory: impl Into<Box<dyn Directory>>,
     plan: SplitPlan,

@@ -145,13 +145,13 @@ impl PartitionIndex {
         self.log.log_start()
     }
 
-    /// The splits (index segments) that currently make up this search index.
+    /// The parts that currently make up this search index. Each covers a range of offsets.
     pub fn splits(&self) -> Vec<Arc<Split>> {
         self.split_set().splits().to_vec()
     }
 
-    /// Returns the first offset in the log that is missing from the search index. Only offsets less than `below` are
-    /// examined; if none is missing, returns `below`.
+    /// Returns the first offset in `log_start..below` that is missing from the search index. Returns `below` if the
+    /// whole range is indexed.
     pub fn indexed_to(&self, below: i64) -> i64 {
         self.split_set().missing(self.log.log_start()..below).start
     }
@@ -163,11 +163,11 @@ impl PartitionIndex {
         u64::try_from(missing.end - missing.start).unwrap_or(0)
     }
 
-    /// Makes the search index ready for use: loads it from disk if needed, and deletes the parts that lie before the
-    /// log start offset. `guard` is the indexing lock.
+    /// Makes the search index ready for use, and deletes its parts that lie before the log start offset. `guard` proves
+    /// that the caller holds this index's lock. `below` is the exclusive end of the offsets that may be indexed.
     ///
-    /// The index is loaded on the first call, and again after a search has failed to read it. Loading keeps only the
-    /// parts that are readable, match the log, and have only offsets less than `below`.
+    /// Loads the index from disk on the first call, and again after a search has failed to read it. Loading drops the
+    /// parts that are unreadable, differ from the log, or reach past that end.
     pub fn prepare(&self, guard: &mut IndexingGuard, below: i64) {
         if self.is_suspect.swap(false, Ordering::Relaxed) {
             tracing::error!(group = %self.group, "a search could not read a split; checking all splits");
@@ -185,8 +185,9 @@ impl PartitionIndex {
         discard(&expired);
     }
 
-    /// Does one step of indexing: adds some of the unindexed records with offsets less than `below` to the search
-    /// index. If there are none, updates one part of the index that log compaction has made stale.
+    /// Adds the next chunk of unindexed records to the search index. If there are none, updates one part of the index
+    /// that log compaction has made stale. `below` is the exclusive end offset for indexing, and `guard` comes from
+    /// [`Self::lock`].
     ///
     /// Returns `false` if there was nothing to do. Fails if the log cannot be read or the index cannot be written.
     pub fn advance(&self, guard: &mut IndexingGuard, below: i64) -> Result<bool, IndexError> {
@@ -280,8 +281,8 @@ impl PartitionIndex {
         Ok(Split::seal((&build_dir, &self.home), self.group, content)?)
     }
 
-    /// Prepares for a search by indexing the records before offset `below` that are not indexed yet. Stops at the
-    /// deadline `until`, or at the first error, which is logged. `guard` is the indexing lock.
+    /// Indexes the latest records so that a search can find them. `below` is the exclusive end offset, `until` the
+    /// deadline, and `guard` the indexing lock. On an error, logs it and stops.
     ///
     /// A backlog of 20,000 or more records is left to background indexing, because the search would wait too long.
     pub fn catch_up(&self, guard: &mut IndexingGuard, below: i64, until: Instant) {

@@ -148,8 +148,9 @@ impl Split {
         Self::open(&to, manifest)
     }
 
-    /// Opens the split (one piece of a partition's search index) in the directory `home`, and verifies its checksums.
-    /// Fails if a file is missing or damaged, or if the split has another format or does not belong to `group`.
+    /// Opens a finished split (one piece of a partition's search index) and verifies its checksums. `home` is the
+    /// split's directory, and `group` is the partition's Raft group. Fails if a file is missing or damaged, the format
+    /// is unsupported, or the split belongs to another partition.
     pub fn open_sealed(home: &Path, group: GroupId) -> Result<Self, SplitError> {
         let manifest = read_manifest(home, group)?;
         let split = Self::open(home, manifest)?;
@@ -198,7 +199,7 @@ impl Split {
         self
     }
 
-    /// The split's metadata, such as its offset range, record count and field types.
+    /// The metadata of this part of the search index, such as its offset range, record count and field types.
     pub fn content(&self) -> &SplitMeta {
         &self.content
     }
@@ -213,7 +214,8 @@ impl Split {
         self.home.is_some()
     }
 
-    /// The tantivy index, as input for a merge; `None` if the split has no records.
+    /// Returns the tantivy index behind this split (a part of a partition's search index), for merging it with other
+    /// splits. `None` if the split has no records.
     pub fn index(&self) -> Option<&Index> {
         (self.content.records > 0).then_some(&self.index)
     }
@@ -225,8 +227,8 @@ impl Split {
         (self.content.records > 0).then_some((&self.searcher, segment))
     }
 
-    /// Whether this part of the search index may have values of `field` to sort by. JSON paths and record headers are
-    /// looked up. Built-in fields, such as the timestamp, always count as present.
+    /// Whether this part of the search index has `field`, so that its records can be sorted by it. Always true for
+    /// built-in fields, such as the timestamp.
     pub fn has_field(&self, field: &Field) -> bool {
         match field {
             Field::Path(path) | Field::Keyword(path) => self.content.kinds.contains_key(path),

@@ -32,6 +32,7 @@ pub struct SplitSet {
 }
 
 impl SplitSet {
+    /// Returns the splits (parts of a partition's search index) in offset order.
     pub fn splits(&self) -> &[Arc<Split>] {
         &self.splits
     }
@@ -63,7 +64,7 @@ impl SplitSet {
         next.min(end)..end
     }
 
-    /// Removes and returns the index splits that are completely below the log start.
+    /// Removes and returns the parts of the search index whose records all lie before the offset `log_start`.
     pub fn expire(&mut self, log_start: i64) -> Vec<Arc<Split>> {
         let is_old = |split: &mut Arc<Split>| split.content().end <= log_start;
         self.splits.extract_if(.., is_old).collect()
@@ -116,11 +117,11 @@ impl SplitSet {
             .chunk_by(move |a, b| a.content().end == b.content().first && alike(a, b))
     }
 
-    /// Completes a merge of splits (parts of the search index): replaces the inputs `run` with the result `with`.
-    /// Returns the inputs, for the caller to delete.
+    /// Completes a merge of splits (parts of the search index). `run` lists the old splits, and `with` is the merged
+    /// split that replaces them. Returns the old splits, for the caller to delete.
     ///
-    /// If an input is no longer in this set, the merge is out of date. The set then stays unchanged, and `with` is
-    /// returned for deletion instead.
+    /// If an old split is no longer in this set, the merge is out of date. The set then stays unchanged, and the merged
+    /// split is returned for deletion instead.
     pub fn replace(&mut self, run: &[Arc<Split>], with: Arc<Split>) -> Vec<Arc<Split>> {
         let is_one = |split: &Arc<Split>| run.iter().any(|old| Arc::ptr_eq(old, split));
         let present = self.splits.iter().filter(|split| is_one(split)).count();
@@ -141,8 +142,8 @@ fn size(split: &Arc<Split>) -> Option<(bool, u32)> {
     (records < LARGE).then_some((split.is_sealed(), if split.is_sealed() { 0 } else { size }))
 }
 
-/// Creates an empty directory under `home` in which to build a part of a search index, and returns its path. `what` is
-/// the suffix of the directory's name. Replaces an existing directory of that name. Fails on an I/O error.
+/// Creates the empty directory `<home>/building-<what>` for search index files that are still being written, and
+/// returns its path. Deletes an existing directory of that name first. Fails on an I/O error.
 pub fn create_build_dir(home: &Path, what: &str) -> io::Result<PathBuf> {
     let build_dir = home.join(format!("{SITE}-{what}"));
     split::remove(&build_dir)?;
@@ -150,8 +151,8 @@ pub fn create_build_dir(home: &Path, what: &str) -> io::Result<PathBuf> {
     Ok(build_dir)
 }
 
-/// Opens the splits (parts of a search index) that the partition `group` has in the directory `home`. Returns an empty
-/// list if `home` is missing or unreadable.
+/// Opens the splits (parts of a search index) stored in the directory `home`. `group` identifies the indexed partition.
+/// Returns an empty list if `home` is missing or unreadable.
 ///
 /// `is_of_this_log` tells whether a split was built from the partition's current log. Splits that fail this test or
 /// cannot be opened are deleted.

@@ -66,8 +66,8 @@ impl IndexedField {
         }
     }
 
-    /// Returns the name of the index column that is used to sort and aggregate by this field. The catch-all text field
-    /// has no column and returns `None`.
+    /// The name of the index column that is used to sort and aggregate by this field. `None` for a full-text field
+    /// without a JSON path, which has no column.
     pub fn column(&self) -> Option<String> {
         match self {
             Self::Text(place) if place.path.is_none() => None,
@@ -125,7 +125,8 @@ impl FieldPath {
         }
     }
 
-    /// The name of the field's column in tantivy: the schema field, followed by `.PATH` if it has a JSON path.
+    /// The name of this field's column in the search library tantivy: `NAME` for a top-level field, and `NAME.PATH` for
+    /// a value inside a JSON field.
     pub fn column(&self) -> String {
         match &self.path {
             Some(path) => format!("{}.{path}", self.name),
@@ -133,10 +134,9 @@ impl FieldPath {
         }
     }
 
-    /// Returns this field's unescaped JSON path, or `None` if it has no path.
-    ///
-    /// If a value is too long to index as a keyword, the index stores this path in its `long` field instead. Search
-    /// there to find the records with such a value.
+    /// Returns the text to look up in the index field `long` to find records whose value at this JSON path was too long
+    /// to index as a keyword. The text is the unescaped path. Returns `None` if `self` names a whole index field,
+    /// without a JSON path.
     pub fn long(&self) -> Option<String> {
         self.path.as_ref().map(|path| path.replace("\\\\", "\\"))
     }

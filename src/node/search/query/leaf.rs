@@ -31,9 +31,9 @@ fn term(term: Term) -> Box<dyn Compiled> {
 }
 
 impl SplitCompiler<'_> {
-    /// Compiles a single-field search query, such as a phrase or range query, into executable form. Panics on any other
-    /// query. Fails if the field does not support the query, the query is too large (such as a pattern that matches too
-    /// many words), or the index cannot be read.
+    /// Compiles a single-field search query, such as a phrase or range query, into executable form. Panics if `query`
+    /// is not a single-field query. Fails if the field does not support the query, the query is too large (such as a
+    /// pattern that matches too many words), or the index cannot be read.
     pub fn leaf(&mut self, query: &Query) -> Result<Box<dyn Compiled>> {
         match query {
             Query::Match { field, text, words } => {

@@ -40,7 +40,7 @@ impl TypedValue {
         term
     }
 
-    /// Builds a query for the records whose field `place` equals this value.
+    /// Builds a search query for the records that have this value in a field. `place` is the path of that field.
     pub fn query(self, place: &FieldPath) -> Box<dyn Compiled> {
         let term = self.term(place);
         match self {
@@ -79,8 +79,8 @@ fn is_finite(number: &NumericalValue) -> bool {
     !matches!(number, NumericalValue::F64(number) if !number.is_finite())
 }
 
-/// Converts a value to each type that it can match: number, boolean or date. An integer also counts as a date in ms
-/// since the epoch.
+/// Returns every way to read a search query's `value` as a number, boolean or date, so that it can match fields of
+/// those types. For example, an integer yields both a number and a date in Unix milliseconds.
 pub fn of(value: &Scalar) -> Vec<TypedValue> {
     match value {
         Scalar::Text(text) => of_text(text),
@@ -122,7 +122,8 @@ pub fn whole(value: &Scalar) -> Result<i64> {
     }
 }
 
-/// Converts one end of a range to an integer bound. Fails if its value is neither a whole number nor a date.
+/// Converts the lower or upper bound of a range query to an integer bound. A date becomes ms since the Unix epoch.
+/// Fails if the value is neither a whole number nor a date.
 pub fn edge(edge: &Bound<Scalar>) -> Result<Bound<i64>> {
     Ok(match edge {
         Bound::Unbounded => Bound::Unbounded,
@@ -146,8 +147,9 @@ pub fn time_range(field: Field, lower: Bound<i64>, upper: Bound<i64>) -> Box<dyn
     column_range(lower.map(term), upper.map(term))
 }
 
-/// Builds range queries on the field `place`, one for each type (text, number, date) that both bounds convert to. Fails
-/// if the bounds have no type in common.
+/// Builds the queries for values between `lower` and `upper` in the field that `place` names. A field can hold text,
+/// numbers and dates, so there is one query for each of these types that both bounds convert to. Fails if there is no
+/// such type.
 pub fn ranges(
     place: &FieldPath,
     lower: &Bound<Scalar>,

@@ -129,11 +129,11 @@ impl LogView {
         replaced
     }
 
-    /// Removes and returns the compacted segments before the offset `log_start`. Also records that tombstones before
-    /// the offset `tombstones_upto` are gone.
+    /// Removes and returns the compacted segments before the offset `log_start`. Also stores `tombstones_upto` as the
+    /// offset up to which tombstones have been deleted.
     ///
-    /// The last compacted segment stays as long as the Raft log holds the original records for its offsets. Without
-    /// that segment, clients would see records that compaction has removed.
+    /// Keeps the last compacted segment while the Raft log still holds its uncompacted records, because clients would
+    /// otherwise see those records again.
     pub fn trim_compacted(&mut self, log_start: i64, tombstones_upto: i64) -> Vec<Segment> {
         self.tombstones_upto = self.tombstones_upto.max(tombstones_upto);
         let removed = self.trimmed(log_start);
@@ -155,15 +155,15 @@ impl LogView {
 }
 
 impl GroupLog {
-    /// Returns the offsets up to which this log is to be compacted. The leader chooses them, so that all replicas
-    /// remove the same records.
+    /// Returns how far to compact this log: the offset before which superseded records are removed, and the one before
+    /// which tombstones are removed too. The leader chooses both, so that all replicas remove the same records.
     pub fn compaction_plan(&self) -> CompactionPlan {
         self.inner.lock().plan
     }
 
-    /// Sets the offsets up to which compaction may remove old records and tombstones. Ignores an offset that is lower
-    /// than the current one, because compaction cannot be undone. Does not write to disk: Raft snapshots persist the
-    /// plan.
+    /// Sets the two offsets up to which compaction may remove data: one for superseded records, and one for tombstones.
+    /// Neither offset moves backward, because compaction cannot be undone. The plan reaches the disk only with a Raft
+    /// snapshot.
     pub fn set_compaction_plan(&self, plan: CompactionPlan) {
         let last = &mut self.inner.lock().plan;
         *last = CompactionPlan {
@@ -186,8 +186,8 @@ impl GroupLog {
         (view.compacted_end(), view.tombstones_upto)
     }
 
-    /// Returns a version number for the range `offsets` that grows each time the range is compacted. It is 0 before the
-    /// first compaction.
+    /// Returns a version number that grows each time compaction rewrites the part of the log that `offsets` covers. It
+    /// is 0 if that part was never compacted.
     pub fn last_compaction(&self, offsets: &Range<i64>) -> u64 {
         let view = &self.inner.lock().view;
         let overlaps =
@@ -197,8 +197,10 @@ impl GroupLog {
     }
 
     /// Returns the end offset and size of the part of the log that is ready for compaction. That part ends before the
-    /// first segment that still accepts appends, extends past the last stable offset `stable`, or has a timestamp later
-    /// than `newest` (Unix time in ms).
+    /// first segment that is not ready.
+    ///
+    /// A segment is ready if it accepts no more appends, ends at or before `stable` (the last stable offset), and has
+    /// no timestamp after `newest` (Unix time in ms).
     pub fn dirty(&self, newest: i64, stable: i64) -> DirtyLog {
         let segment_bytes = self.shared().segment_bytes;
         let view = &self.inner.lock().view;

@@ -36,8 +36,9 @@ impl Reader<'_> {
         Ok(next)
     }
 
-    /// Scans the compacted batches in `offsets` in order, passing each header to `is_last` until that returns true. For
-    /// searches by time, skips a block of batches if `wanted` returns false for the block's largest timestamp.
+    /// Passes the header of each compacted batch in `offsets` to `is_last`, in order, until that returns true. `wanted`
+    /// speeds up searches by time: it gets the largest timestamp of several adjacent batches, and returns false to skip
+    /// them all.
     ///
     /// Returns the part of `offsets` that is not compacted, which the caller must read from the Raft log. Fails if a
     /// segment is damaged or cannot be read.

@@ -108,10 +108,10 @@ impl GroupLog {
         Ok(piece.freeze())
     }
 
-    /// Prepares to copy the compacted segments `of` from another replica, by creating empty local files for them.
-    /// Returns the segments with their new local numbers, and the files to fill.
+    /// Creates empty local files into which another replica's compacted segments can be copied. `of` describes those
+    /// segments. Returns the same description with locally assigned file numbers, and the files to fill.
     ///
-    /// Does blocking I/O. Fails if the disk is out of space, a segment has an invalid index range, or a file cannot be
+    /// Does blocking I/O. Fails if the disk is out of space, a segment ends before it starts, or a file cannot be
     /// created.
     pub fn create_copy(
         &self,
@@ -156,8 +156,8 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Deletes the compacted segments that were copied from another replica but did not become part of this log. Does
-    /// blocking I/O. Fails if a file cannot be deleted.
+    /// Cleans up after compacted segments were copied from another replica. `copy` lists the copied segments; those
+    /// that did not become part of this log are deleted. Does blocking I/O. Fails if a file cannot be deleted.
     pub fn discard_unused(&self, copy: &CompactedSegments) -> io::Result<()> {
         let mut visible = self.inner.lock();
         visible.staged = None;

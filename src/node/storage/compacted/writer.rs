@@ -44,9 +44,8 @@ struct OpenSegment {
 }
 
 impl<'a> CompactedWriter<'a> {
-    /// Creates a writer for the segments that result from compacting `log`, starting at offset `from`. `segment_bytes`
-    /// is the target size of a segment. Pass the topic's `segment.bytes`, because retention deletes only whole
-    /// segments.
+    /// Creates a writer for the segments that result from compacting `log`. The first segment starts at offset `from`.
+    /// `segment_bytes` is the target size of each segment; pass the topic's `segment.bytes`.
     pub fn new(log: &'a GroupLog, from: i64, segment_bytes: u64) -> Self {
         Self {
             segment_bytes: segment_bytes.max(MIN_BYTES),
@@ -60,9 +59,8 @@ impl<'a> CompactedWriter<'a> {
         }
     }
 
-    /// Appends record batches that survived compaction to the new segments. `max_timestamp` is their largest timestamp.
-    /// `upto` is the exclusive end of the offsets compacted so far. It may lie past the last batch if compaction
-    /// removed the records in between.
+    /// Writes `batches`, which survived compaction, to the new segments. `max_timestamp` is their largest timestamp.
+    /// `upto` is the offset that compaction has reached (exclusive), counting the records that it removed.
     ///
     /// Fails if a segment cannot be written, or if the log was reset or removed since this writer was created.
     pub fn add(&mut self, batches: &[u8], max_timestamp: i64, upto: i64) -> io::Result<()> {

@@ -50,8 +50,8 @@ impl Capacity {
         Ok(capacity)
     }
 
-    /// Recomputes the remaining disk space from the data directory's quota, if any, and the size of its files. If the
-    /// quota file is invalid, returns an error and keeps the previous quota.
+    /// Recomputes how much of the data directory's simulated disk quota is left: the limit in its quota file, if any,
+    /// minus the size of the stored files. If the quota file is invalid, fails and changes nothing.
     pub fn measure(&self) -> io::Result<()> {
         let left = match read_quota(&self.root)? {
             Some(quota) => quota.saturating_sub(stored(&self.root)),

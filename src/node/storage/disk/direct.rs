@@ -29,8 +29,10 @@ pub struct DirectFile {
 }
 
 impl DirectFile {
-    /// Reopens `file` with direct I/O, to append at byte `end`. `None` if the file system does not support direct I/O.
-    /// Fails if the last partial block cannot be read.
+    /// Reopens `file` with direct I/O, to append at the byte offset `end`. Returns `None` if the file system does not
+    /// support direct I/O.
+    ///
+    /// Direct I/O writes whole blocks, so this loads the partial block before `end`. Fails if that read fails.
     pub fn over(file: &DiskFile, end: u64) -> io::Result<Option<Self>> {
         let Some(direct) = open_direct(&file.disk.full(&file.path)) else {
             return Ok(None);

@@ -52,18 +52,21 @@ mod disabled {
             clippy::unnecessary_wraps,
             reason = "the planted twin"
         )]
-        /// The fault injection hook before each disk operation. Never fails: normal builds inject no faults.
+        /// Does nothing and returns `Ok`. In builds with disk fault injection, this hook runs before each disk
+        /// operation and can make it fail.
         pub fn before(&self, _: DiskOperation, _: &str) -> io::Result<()> {
             Ok(())
         }
 
-        /// Whether to skip the sync of a file as an injected fault. Always false in normal builds.
+        /// Whether an injected disk fault suppresses fsync for the file at the given path. Always false, because this
+        /// is the stub for builds without disk fault injection.
         #[expect(clippy::unused_self, reason = "the planted twin")]
         pub fn skips_sync(&self, _: &str) -> bool {
             false
         }
 
-        /// Whether to skip syncs of directories as an injected fault. Always false in normal builds.
+        /// Whether an injected fault makes the storage skip directory syncs. Always false, because this build excludes
+        /// that fault.
         #[expect(clippy::unused_self, reason = "the planted twin")]
         pub fn skips_directory_syncs(&self) -> bool {
             false

@@ -22,8 +22,10 @@ use super::ledger::{self, FileSyncState, NameState, UNDO};
 /// The file that requests a power loss. Its content is the seed.
 const REQUEST_FILE: &str = "power-cut";
 
-/// Simulates a power loss in the directory `root` if a file named `power-cut` there requests it. Fails if that file
-/// holds no valid random seed, or if the ledger file, which tracks unsynced writes, is missing.
+/// Simulates a power loss by discarding unsynced data under `root`, but only if that directory contains a file named
+/// `power-cut`. The file holds the seed for the random choice of what is lost, and is deleted afterward.
+///
+/// Fails on an I/O error, an invalid seed, or if the ledger file that tracks unsynced writes is missing.
 pub fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
     let request = root.join(REQUEST_FILE);
     let seed = match fs::read_to_string(&request) {

@@ -22,9 +22,9 @@ use crate::protocol::records::{BatchBuilder, emptied, patch};
 impl Recovery {
     /// Repairs each log that has a damaged compacted segment. Fails on an I/O error.
     ///
-    /// If the original entries still exist, the compaction is undone. Otherwise the log is emptied and removed from
-    /// `snapshots`, so that another replica can restore it. If `voter_check` shows that there is no other voter to
-    /// restore it from, only the damaged blocks are dropped.
+    /// If the uncompacted entries still exist, undoes the compaction. If not, empties the log and removes its entry
+    /// from `snapshots`, so that another replica can restore it. If `voter_check` shows that this node is the only
+    /// voter, no replica could do that, so only the damaged data is dropped.
     pub fn repair_compacted(
         &mut self,
         snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,

@@ -80,8 +80,8 @@ impl Recovery {
         });
     }
 
-    /// Applies those WAL `records` that are still usable for a damaged Raft log: votes, and the creation or removal of
-    /// the log. Ignores the records of undamaged logs.
+    /// Salvages the state of damaged Raft logs from the WAL `records`. Applies only votes and the creation or removal
+    /// of a log, because these do not depend on the lost entries. Ignores the records of undamaged logs.
     pub fn note(&mut self, records: &[WalRecord]) {
         for record in records {
             let Some(failed) = self.failed.get_mut(&record.group) else {

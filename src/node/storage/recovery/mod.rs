@@ -93,8 +93,8 @@ enum ReplayStart {
     Lost(String),
 }
 
-/// Replays the write-ahead log from the last checkpoint and verifies all logs. Fails on an I/O error; damaged
-/// logs are reported in the result.
+/// Recovers the storage at startup: replays the write-ahead log from the last checkpoint, and verifies the log of each
+/// Raft group. Damaged logs are reported in the result. Fails on an I/O error.
 pub fn recover(
     disk: &Arc<Disk>,
     file_cache: &Arc<SegmentFileCache>,

@@ -38,11 +38,11 @@ pub struct WalEnd {
 }
 
 impl Recovery {
-    /// Examines the write-ahead log beyond `end`, the end of its valid records, and returns the position at which
-    /// writing resumes. Fails on an I/O error.
+    /// Decides why the valid records of the write-ahead log stop at `end`: because writing stopped there, or because
+    /// the log is corrupt. In the first case, any partial write is discarded. In the second, as much data as possible
+    /// is salvaged.
     ///
-    /// If the data beyond `end` is an interrupted write, it is discarded. If it shows that the log is corrupt, as much
-    /// data as possible is salvaged.
+    /// Returns the position at which writing resumes. Fails on an I/O error.
     pub fn classify_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
         let found = self.reader.headers_after(end.wal_position, newest)?;

@@ -67,8 +67,8 @@ impl WalReader {
             && wal_position.position <= self.length(wal_position.file)?)
     }
 
-    /// Reads the next complete batch: at `wal_position`, or at the start of the next file. `None` if neither has one.
-    /// Fails if a WAL file cannot be read.
+    /// Reads the complete write-ahead log batch at `wal_position`. If there is none, tries the start of the next file,
+    /// where the log may continue. Returns `None` if there is none there either. Fails if a file cannot be read.
     pub fn next(&mut self, wal_position: WalPosition) -> io::Result<Option<WalBatch>> {
         if let Some(batch) = self.batch_at(wal_position)? {
             return Ok(Some(batch));
@@ -110,9 +110,10 @@ impl WalReader {
         }))
     }
 
-    /// Searches the write-ahead log after `wal_position` for the record headers of later writes, and returns them in
-    /// file order. Writes are numbered in sequence; a header whose number is above `newest` counts as invalid and is
-    /// skipped. Fails if a file cannot be read.
+    /// Searches the write-ahead log beyond `wal_position` for record headers, so that recovery can tell whether more
+    /// was written after that point. Returns them in file order. Fails if a file cannot be read.
+    ///
+    /// `newest` is the highest plausible write sequence number. Headers with a higher one are skipped.
     pub fn headers_after(
         &mut self,
         wal_position: WalPosition,

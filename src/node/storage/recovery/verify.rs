@@ -91,11 +91,11 @@ pub fn check_segment(
     check.run(ROWS_AT_ONCE).1
 }
 
-/// Truncates the log `view` before its first damaged entry. Returns the segment with that entry and all later segments,
-/// or an empty list if the log is intact. Fails on a disk I/O error.
+/// Truncates the log that `view` describes, so that it ends before its first damaged entry. Changes no files. Returns
+/// the damaged segment and all later ones, or an empty list if the log is intact. Fails on a disk I/O error.
 ///
-/// The caller must keep the files of the first returned segment if it has valid entries before the damage, because
-/// those stay in the log.
+/// If the damaged segment begins with valid entries, they stay in the log, so the caller must not delete that segment's
+/// files.
 pub fn truncate_damaged(
     file_cache: &SegmentFileCache,
     id: GroupId,
@@ -251,8 +251,8 @@ pub struct SyncEvidence {
 }
 
 /// Scans the segment files of the Raft group `id` to learn how far its log was written before a restart. Returns the
-/// highest segment number, and the sequence number of the newest write-ahead log write that the segment indexes record
-/// as synced. Fails on an I/O error.
+/// highest segment number, and the sequence number of the newest write-ahead log batch known to be synced. Fails on an
+/// I/O error.
 pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
     let directory = directory(id);
     let mut evidence = SyncEvidence::default();

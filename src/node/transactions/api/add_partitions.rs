@@ -66,8 +66,8 @@ pub fn respond(
 }
 
 impl TransactionCoordinators {
-    /// Adds `(topic, partition)` pairs to the transaction with the transactional id `id`. `version` is that of the
-    /// AddOffsetsToTxn request, and selects error codes that the client understands.
+    /// Adds `(topic, partition index)` pairs to the transaction with the transactional id `id`. `version` is the API
+    /// version of the client's request; errors are converted to codes that this version supports.
     ///
     /// Fails if this node is not the coordinator, or the producer is unknown or fenced. Also fails while the
     /// transaction is committing, aborting or waiting for an earlier change to be stored.

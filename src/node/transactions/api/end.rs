@@ -30,9 +30,9 @@ pub struct EndContext {
 }
 
 impl EndContext {
-    /// Gets the cluster metadata that is needed to serve an EndTxn request. From version 5 on, also allocates a new
-    /// producer id if the producer has reached the highest epoch (KIP-890). Fails with `CoordinatorNotAvailable` if a
-    /// request to the metadata leader gets no response.
+    /// Collects what an EndTxn request needs from the cluster: the metadata, and a new producer id if the producer has
+    /// used up its epochs and `version` is 5 or later (KIP-890). Either may require a call to the metadata leader;
+    /// fails with `CoordinatorNotAvailable` if that call gets no response.
     pub async fn of(
         cluster: &Cluster,
         version: i16,

@@ -46,11 +46,12 @@ impl TransactionCoordinators {
     }
 }
 
-/// Returns the producer id and epoch for a transactional InitProducerId request, and fences earlier producers. `new_id`
-/// is an unused producer id, in case a new one is needed.
+/// Handles InitProducerId for a transactional id: returns the producer id and epoch to use, and fences earlier
+/// producers. `shard` is the result of looking up the transaction coordinator.
 ///
-/// Fails if the transactional id is invalid, the timeout is out of range, this node is not the coordinator, or the
-/// producer is fenced. Also fails while a state change, commit or abort is in progress.
+/// Fails if the request's transactional id or transaction timeout is invalid, this node is not the coordinator, or the
+/// requesting producer is itself fenced. Also fails while the coordinator is still updating or ending a transaction of
+/// this transactional id.
 pub async fn init<L: StateLog>(
     shard: CoordinatorLookup<L>,
     version: i16,

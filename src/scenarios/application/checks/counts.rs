@@ -29,11 +29,10 @@ pub fn repeated<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     Some(RuleProblem::Repeated { outputs, repair })
 }
 
-/// Reports output records that the application should not have written: those whose input was in an aborted
-/// transaction. If exactly-once processing is expected and some outputs have no input at all, reports those instead.
+/// Finds output records of the application that have no valid input record. Reports the first of two problems that
+/// applies: outputs have no input although exactly-once processing is expected, or outputs stem from aborted inputs.
 ///
-/// Returns `None` if there is nothing to report. Also returns `None` if the inputs are incomplete or still arriving,
-/// because an output's input may not have been read.
+/// Returns `None` if neither applies, or if not all inputs have been read, so that the check cannot decide.
 pub fn without_input<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let inputs = &matching.inputs;
     if inputs.lacks_records || inputs.unreadable > 0 || !matching.topics.input_ends.is_empty() {

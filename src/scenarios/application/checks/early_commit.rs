@@ -7,12 +7,11 @@ use super::matching::Matching;
 use super::problem::RuleProblem;
 use crate::supervisor::{Fault, ServiceFault};
 
-/// Finds input records whose offset the application committed, outside a transaction, before their first output record
-/// was acked. A crash between the commit and the ack could lose the output. `matching` pairs the inputs with their
-/// outputs.
+/// Finds input records that the application committed too early: it committed their offset outside a transaction,
+/// before their first output record was acked. A crash in between could lose the output.
 ///
-/// Returns `None` if there are no such records. Also returns `None` if the application was killed after such a commit
-/// and still sent the output later: it then keeps its own copy of the inputs, so committing early is safe.
+/// Returns `None` if there are none, or if the early commits proved safe: the application was killed after one, and
+/// still sent the output after its restart.
 pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let times = &matching.times;
     let known = matching.pairs().filter(|(inputs, _)| {

@@ -51,8 +51,10 @@ impl<'a> Fetches<'a> {
         all
     }
 
-    /// Reports the records that `client` fetched again after they were already consumed. Returns `None` if there are
-    /// none. Also returns `None` if its group uses transactions, because rereading after an abort is expected.
+    /// Reports the already consumed records that a client fetched again. `client` is its index in the recorded traffic.
+    ///
+    /// Returns `None` if there are none. Also returns `None` if the client's consumer group uses transactions, because
+    /// rereading after an abort is expected.
     pub fn consumed_again(&self, client: usize) -> Option<ClientProblem<'a>> {
         let (own, groups) = (
             &self.by_client[client],

@@ -102,8 +102,8 @@ impl<'a> Occurrences<'a> {
 }
 
 impl<'a> Matching<'a> {
-    /// Indexes the recorded input and output records of `rule` by id, so that checks can match each input with its
-    /// outputs.
+    /// Prepares to check an `--expect` rule against `recording`. Indexes the application's input and output records by
+    /// the id that links them, such as the record key.
     pub fn new(rule: &'a Rule, recording: &'a Recording) -> Self {
         let Recording {
             traffic, topics, ..
@@ -118,8 +118,8 @@ impl<'a> Matching<'a> {
         }
     }
 
-    /// Whether two different input records have the same id, so that it is unclear which one an output belongs to.
-    /// Duplicates in an input topic that the application itself writes to count as one record.
+    /// Whether two different input records have the same id, so that an output record with that id cannot be traced to
+    /// one input record.
     pub fn has_ambiguous_ids(&self) -> bool {
         self.inputs
             .committed
@@ -133,7 +133,8 @@ impl<'a> Matching<'a> {
             })
     }
 
-    /// The number of committed input records that have an id to match with the application's output.
+    /// The number of committed input records that are compared with the application's output. Records are matched by
+    /// id, so those without an id are not counted.
     pub fn input_records(&self) -> u64 {
         self.inputs
             .committed

@@ -93,10 +93,11 @@ impl<'a> Producer<'a> {
         all
     }
 
-    /// Finds the batch in which this producer last sent each unacked record. Returns these batches, each with its
-    /// number of such records. `counts` selects the records to consider, by topic name and record hash.
+    /// Groups this producer's unacked records by the batch in which they were last sent. Returns each such batch with
+    /// the number of those records. `counts` is a filter: it receives a record's (topic name, hash), and returns
+    /// whether to include the record.
     ///
-    /// Ignores transactional batches, because their failure also fails the transaction's commit.
+    /// Ignores transactional batches, because the application learns of their failure when its commit fails.
     pub fn last_attempts(&self, counts: impl Fn(&(&'a str, u64)) -> bool) -> Vec<BatchPart<'a>> {
         let (mut seen, mut attempts) = (HashSet::new(), Vec::new());
         for batch in self
@@ -125,7 +126,8 @@ impl<'a> Producer<'a> {
             .collect()
     }
 
-    /// Whether the log of `partition` was read, and retention, compaction or a deletion had removed no records from it.
+    /// Whether the checks have the full log of `partition`. False if the log was not read, or if retention, compaction
+    /// or a deletion had already removed records from it.
     pub fn is_complete(&self, partition: &Partition) -> bool {
         self.topics
             .logs

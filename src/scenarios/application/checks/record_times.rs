@@ -40,10 +40,8 @@ impl<'a> RecordTimes<'a> {
         times
     }
 
-    /// Returns the offset commit that marked `record` as consumed, or `None` if there is none.
-    ///
-    /// If several consumer groups read the partition, any of them may produce the application's output. So all must
-    /// have committed past `record`, and the slowest group's commit is returned.
+    /// Returns the first offset commit that moved a consumer group past `record`. If several groups read the partition,
+    /// returns the commit of the slowest group. Returns `None` unless every group has committed past the record.
     pub fn commit(&self, record: Occurrence<'_>) -> Option<&'a CommittedOffset> {
         let (partition, offset) = (record.partition?, record.offset);
         let groups = self.commits.get(partition)?.values();
@@ -72,8 +70,8 @@ impl<'a> RecordTimes<'a> {
         (*of == partition && offset < base + i64::from(batch.records)).then_some(batch)
     }
 
-    /// Returns when the client that sent `fetch` next rejoined its consumer group, measured from the start of the
-    /// cluster. `None` if it never rejoined, or if a fault came first and may have caused the rebalance.
+    /// Returns the time of the first rebalance that the fetching client joined after `fetch`, measured from the start
+    /// of the cluster. Returns `None` if there was none, or if an injected fault came first and may have caused it.
     pub fn rebalance_after(&self, fetch: &FetchedRange) -> Option<Duration> {
         let mut later = self
             .traffic

@@ -14,11 +14,12 @@ use crate::scenarios::application::outcome::Topics;
 use crate::scenarios::application::rule::Side;
 use crate::supervisor::traffic::{IncidentKind, Partition, Traffic};
 
-/// Returns `Stuck` if a consumer stopped committing offsets although records were waiting. `client` is its index among
-/// the recorded clients. Ignores the input topics of `--expect` rules, which are checked separately.
+/// Checks a consumer's progress on the topics that no `--expect` rule has as its input. `client` is the consumer's
+/// index among the recorded clients.
 ///
-/// If the consumer is not stuck but reads a topic that no rule covers, returns `NotChecked`, to warn that its
-/// processing was not verified. Otherwise returns `None`.
+/// Returns `Stuck` if it stopped committing offsets although records were waiting. Otherwise returns `NotChecked`, a
+/// warning that no rule verifies how it processed those topics. Returns `None` if there is nothing to report, for
+/// example because it read no such topic.
 pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> {
     let Recording {
         traffic, topics, ..
@@ -57,9 +58,9 @@ pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> 
         .or((!has_command).then_some(ClientProblem::NotChecked { topic }))
 }
 
-/// Estimates when the first committed record at or after `offset` became readable, as the time since `traffic`
-/// recording began. Uses the record's first fetch, or its timestamp if no client fetched it. Returns `None` if there is
-/// no such record below the last stable offset.
+/// Estimates when the first committed record at or after `offset` became readable. The estimate is the time of the
+/// record's first fetch, or the record's timestamp if no client fetched it. It is measured from the start of the
+/// traffic recording. Returns `None` if no such record is readable yet.
 pub fn readable_since(
     traffic: &Traffic,
     topics: &Topics,
@@ -79,12 +80,12 @@ pub fn readable_since(
     Some(fetch.map_or(traffic.time_of(batch.timestamp_ms), |fetch| fetch.at))
 }
 
-/// Returns the longest fault-free period in which the latest consumer of `partition` committed no offset. Counts only
-/// the time after its last commit, its last rebalance, and `since` (a time in the `traffic` recording).
+/// Detects a stuck consumer: returns the longest fault-free period in which the last client to fetch `partition`
+/// committed no offset. Only the time after its last commit and its last rebalance counts. `since` is the earliest time
+/// to consider, measured from the start of the `traffic` recording.
 ///
 /// Returns `None` if the period could be normal: under 30 seconds, or under three times the median time between
-/// commits. Also returns `None` without evidence: the partition was never fetched, or the recording stopped at its size
-/// limit.
+/// commits. Also returns `None` if the partition was never fetched or the recording is incomplete.
 pub fn stall(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<Duration> {
     let reader = traffic
         .fetches

@@ -8,9 +8,10 @@ use super::problem::ClientProblem;
 use super::producer::{Producer, StoredRecords};
 use crate::scenarios::application::Recording;
 
-/// Finds records that `producer` sent but that were neither acked nor found in the log. The first result lists those
-/// that are certainly missing. The second lists those that may have been stored and then deleted. A result is `None` if
-/// there are no such records.
+/// Reports the records that `producer` sent, but that were neither acked nor found in the log.
+///
+/// Returns `[missing, undecided]`: the records that never reached the log, and those that may have been stored and
+/// later deleted. An element is `None` if there are no such records.
 pub fn check<'a>(
     producer: &Producer<'a>,
     stored: &StoredRecords<'_>,

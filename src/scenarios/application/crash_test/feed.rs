@@ -110,8 +110,7 @@ impl<'a> Feed<'a> {
         self.last > 0
     }
 
-    /// Whether the feed has finished writing all queued input records, including those that the user's feed command
-    /// writes.
+    /// Whether all input records queued so far for the application under test have been written.
     pub fn is_idle(&self) -> bool {
         self.topics.iter().all(|topic| !topic.producer.is_busy())
             && self
@@ -155,8 +154,8 @@ impl<'a> Feed<'a> {
         )
     }
 
-    /// Sends the queued input records to the application under test, and then waits forever. Returns only if sending
-    /// fails, so run it in a `select!` beside other work. It is cancel safe.
+    /// Sends the queued input records to the application under test. Meant to run in a `select!` beside other work, so
+    /// it returns only if sending fails, and stays pending after success. It is cancel safe.
     pub async fn send(&mut self) -> CrashTestError {
         let sent = match &mut self.command {
             Some(command) => command.run_up_to(self.last).await,

@@ -113,8 +113,8 @@ impl<'a> CrashTest<'a> {
     /// Starts a crash test: creates the topics, starts the user's service, and waits until the service fetches from the
     /// cluster. Fails if one of these steps fails or times out.
     ///
-    /// Also fails if a shell command in an `--expect` rule already lists outputs of the service, because old outputs
-    /// could hide lost records.
+    /// An `--expect` rule can read the service's outputs with a shell command. The start also fails if that command
+    /// finds old outputs, because they could hide lost records.
     pub async fn start(
         plan: &'a CrashTestPlan,
         handle: &'a ClusterHandle,

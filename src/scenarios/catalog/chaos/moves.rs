@@ -38,8 +38,8 @@ enum MoveRequest {
 /// Plans random reassignments for a few partitions, and returns one list of requests per partition. `original` holds
 /// the current replica assignments, grouped by topic.
 ///
-/// Set `copies_from` to force replicas to copy their data from that node. One partition then moves to that node alone,
-/// and back to its original replicas.
+/// If `copies_from` names a node, one partition is reassigned to that node alone and then back. This forces its
+/// original replicas to copy their data from that node.
 pub fn draw(
     rng: &mut StdRng,
     nodes: &[NodeId],

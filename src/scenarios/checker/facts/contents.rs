@@ -51,8 +51,8 @@ impl ContentTable {
         contents
     }
 
-    /// Looks up the record value with the id `content`. The result says whether a producer sent that value, or whether
-    /// it only appeared in a read.
+    /// Classifies the record value that `content` identifies: either a test producer sent it, or it appeared in a read
+    /// without having been sent.
     pub fn kind(&self, content: ContentId) -> ContentKind {
         match (content.0 as usize).checked_sub(self.values.len()) {
             None => ContentKind::Sent(content.0),
@@ -191,7 +191,8 @@ impl ValueIndexMap {
         (u64::from(span.index) + value.0 - span.first) as usize
     }
 
-    /// Returns the id of the record value that is at position `index` among all values that producers sent.
+    /// Returns the id of the test record at `index`. This map numbers all sent records consecutively from 0, in the
+    /// order of their ids.
     pub fn id(&self, index: u32) -> ValueId {
         let after = self.spans.partition_point(|span| span.index <= index);
         let span = self.spans[after - 1];

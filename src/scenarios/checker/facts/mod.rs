@@ -73,6 +73,7 @@ pub struct HistoryIndex<'a> {
 }
 
 impl<'a> HistoryIndex<'a> {
+    /// Builds the lookup tables over a scenario's history that the invariant checks share.
     pub fn new(history: &'a History) -> Self {
         let mut starts = Vec::with_capacity(history.topics.len());
         let mut next = 0;

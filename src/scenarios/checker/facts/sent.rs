@@ -53,8 +53,8 @@ impl SentValue {
     }
 }
 
-/// Returns a summary of the produce attempts for each record value, in the order of `values`. `number` must map a
-/// partition to its index among the partitions of all topics.
+/// Summarizes the produce attempts of each test record in `history`. `values` gives each record's index in the returned
+/// list. `number` must map a partition to its index among the partitions of all topics.
 pub fn sent(
     history: &History,
     values: &ValueIndexMap,

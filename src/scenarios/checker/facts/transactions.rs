@@ -81,8 +81,9 @@ impl TransactionIndex {
         history.transactions.get(owner as usize)
     }
 
-    /// Whether the record's transaction is invisible to `read_committed` consumers. That is the case if no replica
-    /// returned any of its records in the reads at the end of the run.
+    /// Whether the record identified by `content` belongs to a transaction that `read_committed` consumers cannot see.
+    /// That is the case if no replica returned any record of the transaction when the logs were read at the end of the
+    /// scenario.
     pub fn is_hidden(&self, content: ContentId) -> bool {
         let owner = self.owners.get(content.0 as usize);
         owner.and_then(|owner| self.visibility.get(*owner as usize)) == Some(&Visibility::None)

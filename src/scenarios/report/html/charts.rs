@@ -24,8 +24,9 @@ pub fn totals(data: &TimelineData, shown: Axis) -> String {
     joined(bins(data, shown).map(|bin| data.load.total(bin)))
 }
 
-/// Formats the numbers of unacked records as a comma-separated list, with one entry per 10 ms of the time range
-/// `shown`. A zero becomes an empty entry. The HTML report displays these numbers when the mouse hovers over the chart.
+/// Formats the counts of unacked records that the HTML report displays when the mouse hovers over a chart. `shown` is
+/// the chart's time range. The result is a comma-separated list with one count per 10 ms, in which zeros are left
+/// empty.
 pub fn missed_of(data: &TimelineData, shown: Axis) -> String {
     joined(bins(data, shown).map(|bin| data.load.missed[bin]))
 }

@@ -51,8 +51,8 @@ impl Layout {
     }
 }
 
-/// Renders a chart of the acks over the whole run. Adds a zoomed-in chart of the outage and the election if `data` has
-/// such a period.
+/// Renders a chart of the producers' acks over the whole scenario run. If `data.detail` is set, adds a second chart
+/// that zooms in on that time range.
 pub fn timelines(data: &TimelineData) -> Markup {
     html! {
         figure {

@@ -56,8 +56,8 @@ impl Operator {
         self.verify_groups(limit).await
     }
 
-    /// Asks the broker `node` for the coordinator of each consumer group that this test client uses. Fails if a
-    /// FindCoordinator request fails.
+    /// Returns the coordinator of each consumer group that this test client uses. Sends the FindCoordinator requests to
+    /// `node`, and fails if one of them fails.
     pub async fn coordinators(&self, node: NodeId) -> Result<Vec<NodeId>, CallError> {
         let broker = Admin::connect(self.context.brokers[&node], self.timeout()).await?;
         let mut nodes = Vec::new();

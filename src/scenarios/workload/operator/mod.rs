@@ -127,8 +127,9 @@ impl Operator {
         }
     }
 
-    /// Runs admin operations on this client's test topic in an endless loop, and ignores their errors. Drop the future
-    /// to stop it; that is safe at any time.
+    /// Generates load on this test client's own topic until the future is dropped, which is safe at any time. Randomly
+    /// mixes writes with admin requests, such as deleting records or recreating the topic. Ignores failed requests,
+    /// because they are expected during faults.
     pub async fn run(&mut self) -> Infallible {
         self.timeout = TIMEOUT_IN_FAULTS;
         loop {

@@ -18,9 +18,9 @@ const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
 
 impl Operator {
-    /// Checks that this test client's topic still works: waits until the topic accepts records, then compares each
-    /// replica with the acked records. If this client tests topic deletion, also checks that transactions and consumer
-    /// offsets can be committed on the recreated topic. Fails if any of these steps takes longer than `limit`.
+    /// Checks that the test topic still works after this client's admin operations on it: it must accept records, and
+    /// each replica must match the acked records. If those operations delete and recreate the topic, committing a
+    /// transaction and consumer offsets must work, too. Fails if a step takes longer than `limit`.
     pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         self.timeout = ANSWER_TIMEOUT;
         let what = format!("{} accepts records", self.topic);
@@ -39,11 +39,11 @@ impl Operator {
         self.compare(limit).await.map(drop)
     }
 
-    /// Verifies that records really get removed from the test topic, by the method that `self.removal` selects. For
-    /// compaction, retention and DeleteRecords, keeps sending requests until every replica has removed a record. For
-    /// topic deletion, deletes and recreates the topic, then checks its contents.
+    /// Verifies that the cluster really removes records from this client's test topic. If the client tests compaction,
+    /// retention or DeleteRecords, it keeps operating on the topic until every replica has removed a record. If it
+    /// tests topic deletion, it deletes and recreates the topic, then checks the new topic's contents.
     ///
-    /// Fails if the removal or the check does not succeed within `limit`.
+    /// Fails if a step does not succeed within `limit`.
     pub async fn verify_removal(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);

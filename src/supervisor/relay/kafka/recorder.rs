@@ -58,6 +58,7 @@ impl SharedRecorder {
         recorder
     }
 
+    /// Locks the recorder of Kafka client traffic, so that the caller can read the recording or add to it.
     pub fn lock(&self) -> MutexGuard<'_, TrafficRecorder> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -69,8 +70,10 @@ impl TrafficRecorder {
         self.started.elapsed()
     }
 
-    /// Discards the traffic recorded so far. Keeps the list of clients, because open connections still refer to it. A
-    /// recording that has reached its size limit stays marked as incomplete, because that list may lack clients.
+    /// Discards the traffic recorded so far. Keeps the list of clients, because open connections still refer to it.
+    ///
+    /// Does not restart a recording that has stopped at its size limit, because clients that connected since then may
+    /// be missing from the list.
     pub fn clear(&mut self) {
         let mut old = std::mem::take(&mut self.traffic);
         for client in &mut old.clients {
@@ -107,8 +110,8 @@ impl TrafficRecorder {
         }
     }
 
-    /// Calls `add` to store one event in the recorded traffic, unless that would exceed the recording's size limit. The
-    /// event counts as a fixed size plus `extra` bytes.
+    /// Calls `add` to store one event in the traffic recording. If the event would exceed the recording's size limit,
+    /// marks the recording as full instead. The event's size in bytes is estimated as `EVENT_BYTES + extra`.
     pub fn record(&mut self, extra: usize, add: impl FnOnce(&mut Traffic)) {
         self.bytes = self.bytes.saturating_add(EVENT_BYTES + extra);
         if self.bytes <= MAX_BYTES {
@@ -149,16 +152,15 @@ impl TrafficRecorder {
         self.traffic.clients.get_mut(number)
     }
 
-    /// Adds `records` to the record count of the traffic summary, and stores `partition` as the most recently used one.
+    /// Counts records that a client produced to or fetched from `partition`, for [`Self::activity`]. Also notes that
+    /// partition as the most recently used one.
     pub fn note_records(&mut self, partition: &Partition, records: u64) {
         self.activity.records += records;
         self.activity.partition = Some(partition.clone());
     }
 
-    /// Adds a client's fetch to the traffic recording.
-    ///
-    /// The fault injector waits for client activity between faults. A fetch counts as activity only if it has records
-    /// that are new to the client, so a stuck consumer triggers no further faults.
+    /// Adds a client's fetch to the traffic recording. If the fetch has records that are new to the client, also counts
+    /// them as progress of the application.
     pub fn note_fetch(&mut self, fetch: FetchedRange) {
         let key = (fetch.client, fetch.partition.clone());
         if fetch.records > 0 && self.fetched.get(&key) < Some(&fetch.offsets.end) {
@@ -191,9 +193,9 @@ impl TrafficRecorder {
         }
     }
 
-    /// Counts one use of `id`, a client's transactional id or group instance id. The crash test uses the counts to
-    /// detect an application that reuses an id after a restart. Counts nothing once the traffic recording has reached
-    /// its size limit.
+    /// Counts one use of `id`, a client's transactional id or group instance id. The counts show the crash test whether
+    /// an application always uses the same id, in which case two of its instances would fence each other. Does nothing
+    /// once the recording is full.
     pub fn note_fencing_id(&mut self, id: &str) {
         self.record(id.len(), |_| {});
         if self.traffic.full_at.is_none() {
@@ -201,8 +203,8 @@ impl TrafficRecorder {
         }
     }
 
-    /// Records that the client with the number `client` has just received an error code, missed a produce response, or
-    /// joined a new generation of its consumer group.
+    /// Records that a client has just received an error code, missed a produce response, or joined a new generation of
+    /// its consumer group. `kind` says which. `client` is the client's index in the recorded traffic.
     pub fn note_incident(&mut self, client: usize, kind: IncidentKind) {
         let at = self.now();
         self.record(0, |traffic| {

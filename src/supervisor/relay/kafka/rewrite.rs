@@ -177,8 +177,8 @@ pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
 /// Injects the error `code` into a Fetch, Metadata or FindCoordinator response. For Fetch and Metadata, only the topics
 /// that match `filter` get the error. Returns whether an error was injected.
 ///
-/// The relay lets these read-only requests reach the broker instead of rejecting them itself. A Fetch request that the
-/// broker missed would invalidate the client's fetch session (KIP-227).
+/// The relay changes the response instead of blocking the request, because a blocked Fetch would invalidate the
+/// client's fetch session (KIP-227).
 pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: i16) -> bool {
     let mut failed = false;
     match response {
@@ -218,8 +218,8 @@ pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: 
     failed
 }
 
-/// Rewrites a Kafka response so that the client keeps using the relays of `listener`. Replaces broker
-/// addresses with relay addresses, and caps the advertised API versions at those that a relay can decode. Returns
+/// Rewrites a Kafka response so that the client keeps connecting through the relays. Replaces broker addresses with the
+/// relay addresses in `listener`, and caps the advertised API versions at those that a relay can decode. Returns
 /// whether the response was rewritten.
 pub fn advertise(response: &mut ResponseKind, listener: &ClientListener) -> bool {
     let mut changed = false;
@@ -275,8 +275,8 @@ pub fn unsupported_api_versions() -> ResponseKind {
         .into()
 }
 
-/// Returns the highest version of the Kafka API `key` that clients may use through the relay. Returns `i16::MAX` for an
-/// API that the relay does not decode.
+/// Returns the highest version of a Kafka API that clients may use through the relay. `key` is the API key. An API that
+/// the relay forwards without decoding has no limit, and gets `i16::MAX`.
 pub fn last_version(key: i16) -> i16 {
     match decoded_api(key).zip(supported_api(key)) {
         Some((ApiKey::Fetch, _)) => LAST_FETCH_WITH_NAMES,

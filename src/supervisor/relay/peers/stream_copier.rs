@@ -79,8 +79,8 @@ enum Step {
 impl StreamCopier {
     /// Copies one direction of a relayed connection until the source ends. `fault` can delay or block the bytes.
     ///
-    /// If a write to the destination fails, this future never completes. The copier of the opposite direction then
-    /// reports the closed connection.
+    /// After a failed write, this future stays pending, because it is up to the copier of the opposite direction to
+    /// report that the destination has closed.
     pub async fn run(&mut self, endpoints: CopyEndpoints<'_>, fault: LinkEffect) -> SourceEnded {
         match fault {
             LinkEffect::Pass => self.pass(endpoints).await,

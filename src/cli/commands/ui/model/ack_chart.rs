@@ -171,7 +171,7 @@ impl AckChart {
         changed
     }
 
-    /// Returns up to `most` of the chart's latest columns, oldest first.
+    /// Returns the chart's latest columns, oldest first. `most` is the maximum number to return.
     pub fn last(&self, most: usize) -> impl DoubleEndedIterator<Item = Column> {
         let skipped = self.columns.len().saturating_sub(most);
         self.columns.iter().skip(skipped).copied()
@@ -182,8 +182,9 @@ impl AckChart {
         self.last(10).map(|column| column.acked).sum()
     }
 
-    /// Returns the length, in columns, of the longest outage in the chart's last `most` columns. During an outage, a
-    /// partition is stalled and no record is acked.
+    /// Returns the length, in chart columns, of the longest recent outage. `most` is the number of columns to examine,
+    /// counted back from the newest. A column shows an outage if no record was acked and at least one partition was
+    /// stalled.
     pub fn longest_gap(&self, most: usize) -> usize {
         let mut longest = 0;
         let mut run = 0;

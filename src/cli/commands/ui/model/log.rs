@@ -52,7 +52,8 @@ impl LogPane {
         shown
     }
 
-    /// The last visible lines, at most `most`, oldest first.
+    /// Returns the newest log lines that pass the pane's filters, in chronological order. `most` is the maximum number
+    /// of lines.
     pub fn last(&self, most: usize) -> Vec<&Line> {
         let shown = self.lines.iter().rev().filter(|line| self.wants(line));
         let mut last: Vec<&Line> = shown.take(most).collect();

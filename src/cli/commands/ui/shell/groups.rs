@@ -11,8 +11,9 @@ use crate::supervisor::ClusterStatus;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 
-/// Sends the groups of the cluster to `outbox` once a second, until `outbox` is closed. While a coordinator is
-/// unavailable, sends the last known groups with an unknown lag.
+/// Polls the cluster's consumer groups once a second, and sends them to the dashboard through `outbox` until that
+/// channel closes. `status` provides the brokers' ports. If a poll fails, sends the previous groups with their lag
+/// marked as unknown.
 pub async fn run(
     status: watch::Receiver<Option<Box<ClusterStatus>>>,
     outbox: mpsc::Sender<Message>,

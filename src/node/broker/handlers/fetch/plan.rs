@@ -42,10 +42,11 @@ impl FetchPartitionData {
     }
 
     /// Adds the list of aborted transactions to a `read_committed` fetch result, so that the consumer can skip their
-    /// records (KIP-98). `aborted_below(end)` must return the aborted transactions that begin before offset `end`.
+    /// records (KIP-98). `from` is the fetch offset. `aborted_below(end)` must return the aborted transactions that
+    /// begin before offset `end`, and `log_start()` the current log start offset.
     ///
-    /// Fails with `OffsetOutOfRange` if `log_start()` has moved past the fetch offset `from`, because the list may lack
-    /// transactions whose records were deleted.
+    /// Fails with `OffsetOutOfRange` if records at the fetch offset were deleted in the meantime, because the list may
+    /// then be incomplete.
     pub fn committed(
         mut self,
         from: i64,
@@ -117,7 +118,7 @@ pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
 /// leader epoch and its end offset; otherwise `None`.
 ///
 /// `end_of_epoch` must return this replica's newest epoch up to `requested.last_fetched_epoch`, and that epoch's end
-/// offset. Fails with `OffsetOutOfRange` if the offset is negative, which means unknown.
+/// offset, or -1 if it is unknown. An unknown end offset makes the check fail with `OffsetOutOfRange`.
 pub fn diverging(
     requested: &FetchPartition,
     end_of_epoch: impl FnOnce() -> (i32, i64),

@@ -72,8 +72,8 @@ pub struct PendingProduce {
 }
 
 /// Checks that the transactional batches in `request` belong to an open transaction (KIP-890), and asks the transaction
-/// coordinator if necessary. For each partition with such a batch, returns the producer's transaction state or an
-/// error.
+/// coordinator if necessary. For each partition with such a batch, returns an error or a guard that makes the append
+/// fail if the transaction ends first.
 ///
 /// If the producer's previous transaction is still completing, retries for up to [`BUSY_WAIT`], as Apache Kafka does.
 /// That is faster than letting the client back off and retry.
@@ -114,10 +114,10 @@ pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest)
 }
 
 /// Queues the batches of a Produce request on their partitions, in order. Returns a handle to await each partition's
-/// offset or error. As in Kafka, only the `client_id` `__admin_client` may write to internal topics.
+/// offset or error. As in Kafka, writes to internal topics are rejected unless `client_id` is `__admin_client`.
 ///
-/// `guards` let a partition reject a batch whose transaction has ended (KIP-890). For a transactional request, get them
-/// from [`verify`].
+/// For a transactional request, get `guards` from [`verify`]. A partition uses them to reject a batch whose transaction
+/// has ended (KIP-890).
 pub fn start(
     cx: &HandlerContext,
     client_id: Option<&str>,

@@ -27,11 +27,11 @@ pub struct Verification {
     pub partitions: Vec<(TopicName, i32)>,
 }
 
-/// Returns a guard for each transactional batch in `request`, obtained from `guard(topic, partition, producer_id)`. A
-/// guard lets the partition reject the batch if its transaction ends before the append.
+/// Prepares the check that each transactional batch in `request` belongs to an open transaction (KIP-890).
 ///
-/// Also returns the partitions where the transaction is not open yet, or `None` if there are none. The coordinator must
-/// confirm that they belong to the transaction (KIP-890).
+/// The first result has a guard per batch, from `guard(topic, partition, producer_id)`. It lets the partition reject
+/// the batch if the transaction ends before the append. The second result lists the partitions that do not know the
+/// transaction yet, which the caller must verify with the coordinator; it is `None` if there are none.
 pub fn take_guards(
     request: &ProduceRequest,
     guard: impl Fn(&TopicName, i32, i64) -> Result<TransactionGuard, ResponseError>,
@@ -72,9 +72,9 @@ pub fn take_guards(
     (guards, verification)
 }
 
-/// Rejects the batches of a Produce request whose transaction could not be verified with the coordinator. `guards`
-/// holds each partition's verification result; this sets it to `error` for each (topic, partition index) in
-/// `partitions`.
+/// Marks partitions of a Produce request as rejected with `error`, because the coordinator did not confirm that they
+/// belong to the producer's transaction. `partitions` lists them as (topic, partition index). The error is stored in
+/// `guards`, which holds one verification result per partition.
 pub fn reject_unverified(
     guards: &mut Guards,
     partitions: Vec<(TopicName, i32)>,
@@ -95,9 +95,9 @@ pub fn partition_check(version: i16) -> PartitionCheck {
     }
 }
 
-/// Converts a transaction coordinator's `error` into one that a client understands in a Produce response of `version`
-/// (KIP-890). Most temporary errors become `NotEnoughReplicas`, because clients retry that error without refreshing
-/// metadata.
+/// Converts a transaction coordinator's error into one that clients understand in a Produce response (KIP-890).
+/// `version` is the version of that response. For example, `NotCoordinator` becomes `NotEnoughReplicas`, which makes
+/// clients retry without refreshing their metadata.
 pub fn client_error(version: i16, error: ResponseError) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,

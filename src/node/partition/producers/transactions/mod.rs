@@ -76,7 +76,7 @@ impl Default for ProducerTransaction {
 }
 
 impl ProducerTransaction {
-    /// Appends the producer's transaction state to `out`, as part of the encoded producer table.
+    /// Encodes this producer's transaction state and appends the bytes to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
         let first_offset = planted_bugs::stored_transaction(self.first_offset);
         out.put_i64(first_offset.unwrap_or(NO_OFFSET));
@@ -119,11 +119,11 @@ impl Transactions {
 }
 
 impl ProducerTable {
-    /// Checks whether a transaction's commit or abort marker (KIP-98) is new or a duplicate. Fails if a new marker has
-    /// a stale coordinator epoch or producer epoch.
+    /// Checks whether a transaction's commit or abort marker (KIP-98) is new to this partition, or a duplicate of one
+    /// that it already has. Fails if a new marker has a stale coordinator epoch or producer epoch.
     ///
-    /// To detect duplicates, each marker carries the offset at which the coordinator logged its decision. A marker from
-    /// a newer coordinator epoch is never a duplicate, because a coordinator may reuse offsets after a data loss.
+    /// Duplicates are recognized by the offset of the commit or abort in the coordinator's log. A later coordinator may
+    /// reuse those offsets after a data loss, so a marker with a higher coordinator epoch is never a duplicate.
     pub fn check_marker(&self, marker: &Marker) -> Result<SequenceCheck, ResponseError> {
         let Some(producer) = self.by_id.get(&marker.producer_id) else {
             return Ok(SequenceCheck::Fresh);

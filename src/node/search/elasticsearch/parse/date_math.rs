@@ -58,8 +58,9 @@ pub fn of_text(text: &str, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     }
 }
 
-/// The first and the last ms of the period that a date names, such as a day or a month. `None` if the text is not a
-/// date, or is outside the index's range of `i64` nanoseconds (about 1678 to 2261).
+/// Returns the first and the last millisecond, in Unix time, of the period that `text` names, such as a day or a month.
+/// Returns `None` if `text` is not a date, or lies outside the years that the search index can store (about 1678 to
+/// 2261).
 pub fn span(text: &str) -> Option<(i64, i64)> {
     let (from, unit) = literal(text)?;
     let span = (to_ms(from)?, to_ms(last_of(from, unit)?)?);

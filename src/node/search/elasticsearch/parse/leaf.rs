@@ -154,7 +154,8 @@ pub fn phrase(body: &Value) -> Parsed<Query> {
     leaf.boosted(phrase_query(&leaf.field, leaf.text()?, slop)?)
 }
 
-/// Returns a phrase's `slop` (how far its words may move) as a `u32`. Fails if it exceeds `MAX_SLOP`.
+/// Validates the `slop` of a phrase query: by how many positions the matched words may deviate from the exact phrase.
+/// Returns it as a `u32`. Fails if it exceeds `MAX_SLOP`.
 pub fn checked_slop(slop: usize) -> Parsed<u32> {
     if slop > MAX_SLOP {
         return invalid(format!("[slop] must be at most {MAX_SLOP}"));

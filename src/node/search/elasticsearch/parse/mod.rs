@@ -48,7 +48,8 @@ const MAX_CLAUSES: usize = 1024;
 const MAX_PATTERN: usize = 1000;
 
 impl ParseContext {
-    /// Creates the context for parsing one request. Date math reads `now` as `now_ms`, in ms since the epoch.
+    /// Creates the context for parsing one search request. `now_ms` is the Unix time in ms that the word `now` stands
+    /// for in dates such as `now-1h`.
     pub fn at(now_ms: i64) -> Self {
         Self { now_ms, clauses: 0 }
     }

@@ -19,9 +19,9 @@ pub struct Params {
 }
 
 impl Params {
-    /// Parses the URL query string `line`. Each item of `known` lists parameter names that the route accepts, such as
-    /// `"from, size"`; those that all routes accept need not be listed. Fails on any other parameter, or if `line` is
-    /// longer than `MAX_BYTES`.
+    /// Parses `line`, the query string of a URL. `known` holds comma-separated lists of the parameters that this
+    /// endpoint accepts, such as `"from, size"`. The common parameters in `EVERYWHERE` are always accepted. Fails on
+    /// any other parameter, or if `line` is longer than `MAX_BYTES`.
     pub fn read(line: &str, known: &[&str]) -> Parsed<Self> {
         if line.len() > MAX_BYTES {
             let reason = format!("the parameters are longer than {MAX_BYTES} bytes");

@@ -48,8 +48,8 @@ pub fn range(body: &Value, scope: &ParseContext) -> Parsed<Query> {
 /// Builds a range query on `field`, with the lower and upper bound in `ends`. Fails if a bound cannot be read as the
 /// field's type.
 ///
-/// In a date bound, the word `now` means the time in `scope`. A four-digit number is a year, and any other number is
-/// Unix time in ms.
+/// For dates, a four-digit number is a year, any other number is Unix time in ms, and the word `now` stands for
+/// `scope.now_ms`.
 pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query> {
     let range = WrittenRange {
         field,
@@ -60,8 +60,8 @@ pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query
     range.query()
 }
 
-/// A query for the whole day or month that a date such as `2026-01` names. `None` if the text is
-/// not a date or names an exact time, or if the field has no dates.
+/// Builds a query for the records whose `field` falls within the period that `text` names, such as the month `2026-01`.
+/// Returns `None` if `text` is not a date or names a single instant, or if the field cannot hold dates.
 pub fn period_query(field: &Field, text: &str) -> Option<Query> {
     let has_dates = matches!(field, Field::Path(_) | Field::Timestamp | Field::Date);
     let (first, last) = date_math::span(text).filter(|_| has_dates)?;

@@ -10,7 +10,8 @@ use crate::scenarios::history::{
     EndReason, History, MetadataSeen, NO_EPOCH, PartitionSeen, TopicSeen,
 };
 
-/// Reports each node whose last Metadata response is incomplete or differs from the first node's.
+/// Checks that all nodes return complete and matching Metadata responses at the end of the scenario. Also reports
+/// responses from any time in the scenario that cannot be right, such as one that lists a partition twice.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     repetitions(facts.history, findings);
     impossible_states(facts.history, findings);

@@ -100,7 +100,8 @@ impl<'a> FrameReader<'a> {
         }
     }
 
-    /// Waits until the other side closes the connection. Never returns if another frame arrives first.
+    /// Waits until the other side has closed the connection and no frame is left to process. If there is such a frame,
+    /// this future never completes, so use it as a branch of `select!`.
     pub async fn closed(&mut self) {
         if self.first().await.is_some() {
             std::future::pending::<()>().await;

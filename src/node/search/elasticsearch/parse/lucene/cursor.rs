@@ -108,8 +108,8 @@ impl<'t> Cursor<'t> {
         Some(name)
     }
 
-    /// Reads the next word of the query. If something else comes next, fails with an error that includes the text
-    /// `expected`.
+    /// Reads the next word of the query. Fails with a syntax error if no word comes next. `expected` describes the
+    /// missing word for the error message.
     pub fn word(&mut self, expected: &str) -> Parsed<Word<'t>> {
         self.rest = self.rest.trim_start();
         match word_length(self.rest, WORD_ENDS) {
@@ -196,7 +196,8 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Reads `>5`, `>=5`, `<5` or `<=5`. Fails if no value follows the operator.
+    /// Reads a comparison such as `>5` or `<=5`, and returns it as the `[lower, upper]` bounds of a range. Fails if no
+    /// value follows the operator.
     pub fn comparison(&mut self) -> Parsed<Ends> {
         let is_lower = self.take(">");
         if !is_lower {

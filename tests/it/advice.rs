@@ -63,7 +63,7 @@ fn the_up_command_explains_how_to_apply_new_options_to_an_already_running_cluste
     for command in advised {
         user.ok(&typed(command));
     }
-    user.ok(&["topic", "create", "wide", "--partitions", "3"]);
+    user.ok(&["topic", "create", "wide"]);
     let wide = user.data(&["topic", "describe", "wide"]);
     assert_eq!(wide["partitions"].as_array().unwrap().len(), 7);
     let (_, met) = user.json(&wish);

@@ -20,7 +20,7 @@ use crate::supervisor::HealScope;
     after_help = "Example:\n  chronik-dev reset",
     after_long_help = "\
 Ends all faults, aborts open transactions, and deletes all topics, groups and recorded traffic. Then
-creates and seeds the topics of chronik.toml. The addresses stay. Close your consumers first.
+creates and seeds the topics of chronik.toml. The addresses stay. Close your clients first.
 
 Exit codes:
   0  ok

@@ -132,6 +132,7 @@ pub const TOPIC: &[ConfigKey] = &[
         "Maximum size of a record batch in bytes.",
     )
     .capped_at(crate::model::defaults::MAX_BATCH_BYTES)
+    .on_brokers_between(1024, INT_MAX)
     .defaulting_to("message.max.bytes"),
     ConfigKey::new(
         "message.timestamp.after.max.ms",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::sink::Sink;
 use super::{Args, GIVE_UP_AFTER, Target, failure, report};
-use crate::cli::output::outcome::{CommandResult, Exit, Failure};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 use crate::client::bootstrap;
 use crate::client::consumer::ConsumerEvent;
@@ -32,10 +32,11 @@ pub async fn read(printer: &Printer, args: &Args, target: &Target, group: &str) 
         positions: BTreeMap::new(),
         seeking: false,
     };
+    let mut signals = termination_signals()?;
     let read = tokio::select! {
         read = reading.run(&args.topic, &mut consumer) => read,
-        // A group member runs until Ctrl-C, so this is not an error.
-        _interrupt = tokio::signal::ctrl_c() => Ok(()),
+        // A group member runs until Ctrl-C or SIGTERM, so this is not an error.
+        () = signals.next() => Ok(()),
     };
     if let Err(error) = consumer.leave().await {
         printer.warn(format!(

@@ -25,11 +25,12 @@ const BROKER_IMAGES: [&str; 6] = [
     "confluent-local",
 ];
 /// A service with one of these settings is a broker, whatever its image.
-const BROKER_KEYS: [&str; 4] = [
+const BROKER_KEYS: [&str; 5] = [
     "listeners",
     "advertised.listeners",
     "advertised.host.name",
     "process.roles",
+    "offsets.topic.replication.factor",
 ];
 /// The bitnami image's own variables for SASL and TLS.
 const IMAGE_SECURITY: [&str; 4] = ["client.user", "client.password", "certificate.", "tls."];
@@ -104,6 +105,13 @@ impl ComposeReader<'_> {
             .join(" ");
         let mut properties = properties(&variables, &script);
         let mut topics = created_by_script(&script);
+        if !topics.is_empty()
+            && ["$", "kafka-configs", "kafka-console-producer", "kafka-acls"]
+                .iter()
+                .any(|word| script.contains(word))
+        {
+            self.setup.warnings.insert(format!("the script of {label} has variables or other commands, which are not imported; compare it with the topics"));
+        }
         topics.extend(declared_topics(&variables));
         let is_broker = BROKER_KEYS.iter().any(|key| properties.contains_key(*key))
             || BROKER_IMAGES.contains(&image) && (script.is_empty() || !service.ports.is_null())
@@ -297,9 +305,14 @@ fn declared_topics(variables: &Variables) -> impl Iterator<Item = NewTopic> {
         .get("KAFKA_CREATE_TOPICS")
         .into_iter()
         .flat_map(move |list| list.split(separator))
-        .flat_map(str::split_whitespace);
+        .flat_map(str::lines)
+        .filter(|entry| !entry.trim().is_empty());
     entries.map(|entry| {
-        let mut parts = entry.split(':');
+        let mut parts = entry
+            .split_whitespace()
+            .next()
+            .unwrap_or_default()
+            .split(':');
         NewTopic {
             name: parts.next().unwrap_or_default().to_owned(),
             partitions: parts.next().and_then(|count| count.parse().ok()),
@@ -307,6 +320,7 @@ fn declared_topics(variables: &Variables) -> impl Iterator<Item = NewTopic> {
             configs: parts
                 .take(1)
                 .map(|policy| ("cleanup.policy".to_owned(), policy.to_owned()))
+                .chain(option_values(entry, "--config").filter_map(assignment))
                 .collect(),
         }
     })

@@ -22,6 +22,7 @@ pub struct ImportedSetup {
     pub nodes: u16,
     /// The Kafka ports of those nodes that have one on the host.
     ports: Vec<u16>,
+    broker_ids: BTreeSet<String>,
     settings: BrokerProperties,
     topics: BTreeMap<String, NewTopic>,
     pub not_needed: NamesByReason,
@@ -84,6 +85,13 @@ impl ImportedSetup {
         on_host: impl Fn(u16) -> Option<u16>,
     ) {
         self.nodes += 1;
+        if let Some(id) = properties.get("node.id").or(properties.get("broker.id"))
+            && !self.broker_ids.insert(id.clone())
+        {
+            self.warnings.insert(
+                "the file has several clusters; their brokers become the nodes of one".into(),
+            );
+        }
         let port = self.client_port(properties, on_host);
         self.ports.extend(port.filter(|port| {
             (1..=defaults::MAX_KAFKA_PORT).contains(port) && !self.ports.contains(port)

@@ -121,11 +121,11 @@ mod tests {
 
     #[test]
     fn an_oversized_line_is_skipped_and_its_length_reported() {
-        let mut input = vec![b'x'; 1_500_000];
+        let mut input = vec![b'x'; MAX_LINE as usize + 500];
         input.extend(b"\nnext\n");
         let mut input = &input[..];
         let long = read_line(&mut input).unwrap();
-        assert_eq!(long, Some(Line::TooLong(1_500_000)));
+        assert_eq!(long, Some(Line::TooLong(MAX_LINE + 500)));
         let next = read_line(&mut input).unwrap();
         assert_eq!(next, Some(Line::Whole(b"next".into())));
     }

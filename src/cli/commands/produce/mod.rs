@@ -27,6 +27,8 @@ use input::{Line, MAX_LINE, Source};
 
 /// Topic setting: the maximum size of a batch.
 const MAX_BYTES: &str = "max.message.bytes";
+/// A line of this many bytes fits the default of that setting.
+const USUAL_LINE: usize = 1_000_000;
 /// Minimum time between two error messages on stderr. During an outage, attempts fail every few
 /// milliseconds.
 const MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,7 +65,7 @@ pub struct Args {
     #[arg(long, value_name = "N")]
     count: Option<u64>,
     /// Size of each generated record in bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 100, requires = "count", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, value_name = "BYTES", default_value_t = 100, requires = "count", value_parser = clap::value_parser!(u32).range(1..=MAX_LINE.cast_signed()))]
     size: u32,
     #[command(flatten)]
     target: TargetArgs,
@@ -179,8 +181,8 @@ struct ProduceRun {
 /// A record that is too large, so retries do not help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TooLarge {
-    /// A line that is longer than [`MAX_LINE`].
-    Line { number: u64, bytes: u64 },
+    /// A line that is longer than [`MAX_LINE`], or than the topic allows.
+    Line { number: u64, bytes: u64, limit: u64 },
     /// A record that exceeds the topic's `max.message.bytes`, even alone in a batch. `bytes` is the
     /// size of that batch.
     Record { partition: u32, bytes: usize },
@@ -229,7 +231,9 @@ impl ProduceRun {
                 line = source.next(self.number), if reading => {
                     let line = line.map_err(|error| Failure::system("cannot read stdin", &error))?;
                     ended = line.is_none();
-                    held = line.and_then(|line| self.whole(line));
+                    if let Some(line) = line {
+                        held = self.whole(line, args, target).await;
+                    }
                 }
                 Some(event) = self.producer.next(), if busy => self.note(printer, event),
                 found = &mut leaderless, if busy => {
@@ -255,16 +259,31 @@ impl ProduceRun {
         Ok(())
     }
 
-    fn whole(&mut self, line: Line) -> Option<Bytes> {
+    /// `None` for a line that is too long.
+    async fn whole(&mut self, line: Line, args: &Args, target: &Target) -> Option<Bytes> {
         self.lines += 1;
-        match line {
-            Line::Whole(line) => Some(line.into()),
-            Line::TooLong(bytes) => {
-                let number = self.lines;
-                self.too_large = Some(TooLarge::Line { number, bytes });
-                None
+        let (bytes, limit) = match line {
+            Line::TooLong(bytes) => (bytes, MAX_LINE),
+            Line::Whole(line)
+                if line.len() <= USUAL_LINE
+                    || args.record.format == record_args::LineFormat::Json =>
+            {
+                return Some(line.into());
             }
-        }
+            Line::Whole(line) => match topic_limit(args, target)
+                .await
+                .and_then(|limit| limit.parse().ok())
+            {
+                Some(limit) if line.len() as u64 > limit => (line.len() as u64, limit),
+                _ => return Some(line.into()),
+            },
+        };
+        self.too_large = Some(TooLarge::Line {
+            number: self.lines,
+            bytes,
+            limit,
+        });
+        None
     }
 
     /// Returns `false` if the producer's buffer is full. The caller then retries after the next
@@ -409,10 +428,7 @@ impl ProduceRun {
         let Some(TooLarge::Record { .. }) = self.too_large else {
             return None;
         };
-        let (admin, _) = bootstrap::any(&target.brokers, ANSWER_TIMEOUT).await.ok()?;
-        let configs = admin.topic_configs(&args.topic).await.ok()?;
-        let limit = configs.into_iter().find(|entry| entry.name == MAX_BYTES);
-        limit?.value
+        topic_limit(args, target).await
     }
 
     fn data(&self, args: &Args) -> Value {
@@ -440,8 +456,12 @@ impl TooLarge {
     fn failure(self, topic: &str, limit: Option<&str>) -> Failure {
         let refused = |message| Failure::new(Exit::Failed, "NOT_DELIVERED", message);
         match self {
-            Self::Line { number, bytes } => refused(format!(
-                "line {number} has {bytes} bytes; the maximum is {MAX_LINE}"
+            Self::Line {
+                number,
+                bytes,
+                limit,
+            } => refused(format!(
+                "line {number} has {bytes} bytes; the maximum is {limit}"
             )),
             Self::Record { partition, bytes } => {
                 let limit = limit.map_or_else(String::new, |limit| format!(" = {limit}"));
@@ -452,4 +472,13 @@ impl TooLarge {
             }
         }
     }
+}
+
+async fn topic_limit(args: &Args, target: &Target) -> Option<String> {
+    let (admin, _) = bootstrap::any(&target.brokers, ANSWER_TIMEOUT).await.ok()?;
+    let configs = admin.topic_configs(&args.topic).await.ok()?;
+    configs
+        .into_iter()
+        .find(|entry| entry.name == MAX_BYTES)?
+        .value
 }

@@ -67,19 +67,23 @@ pub fn cluster_name() -> Result<Option<ClusterName>, Failure> {
         return Ok(None);
     };
     let name = ProjectFile::read(path.clone())?
-        .name()?
+        .name()
+        .map_err(|failure| {
+            failure.hint("--cluster names a cluster without the file; `chronik-dev ls` lists them")
+        })?
         .unwrap_or_else(|| ClusterName::of_project(&path));
     refuse_other_project(&name, &path)?;
     Ok(Some(name))
 }
 
-/// The project file from which a cluster was set up; `None` if there was none, or if it no longer exists.
+/// The project file from which a cluster was set up. `None` if there was none, or if its directory no longer exists.
+/// The file itself may be missing, as on another branch.
 pub fn file_of(cluster: &ClusterName) -> Option<PathBuf> {
     find(&user_dirs(), cluster)?
         .project_state()
         .ok()?
         .file
-        .filter(|file| file.exists())
+        .filter(|file| file.parent().is_some_and(Path::exists))
 }
 
 /// Fails if the cluster was set up from another project file than `path`.

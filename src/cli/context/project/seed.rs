@@ -78,6 +78,7 @@ impl Seed {
             batch_bytes: BATCH_BYTES.min(configs.max_message_bytes()),
             checksum: crc32c::crc32c(content),
             has_expired_records: configs.is_deleted()
+                && !configs.is_log_append_time()
                 && oldest.is_some_and(|ms| (0..now_ms() - ms).contains(&configs.retention_ms())),
         })
     }

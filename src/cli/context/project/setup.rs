@@ -22,6 +22,8 @@ use crate::supervisor::{
     ClusterDir, ControlError, ControlErrorCode, DirectoryError, ProjectState, SeedState, find,
 };
 
+/// The leader epoch of a new partition. After a higher one, librdkafka ignores the leaders of a topic of the same name.
+const FIRST_EPOCH: i32 = 1;
 const TRY_LOCK_EVERY: Duration = Duration::from_millis(10);
 
 /// The exclusive right to set up the topics of a cluster.
@@ -85,9 +87,19 @@ impl<'a> ProjectSetup<'a> {
     /// Returns warnings for the user. Fails if the brokers reject a change or do not respond.
     pub async fn reset(mut self) -> Result<Vec<String>, Failure> {
         let target = &self.target;
-        target
-            .admin("delete the topics", ClusterAdmin::delete_all_topics)
+        let had_failover = target
+            .admin("delete the topics", async |admin| {
+                admin.delete_all_topics().await?;
+                let topics = admin.view.topics.iter().filter(|topic| !topic.internal);
+                Ok(topics
+                    .flat_map(|topic| &topic.partitions)
+                    .any(|partition| partition.epoch > FIRST_EPOCH))
+            })
             .await?;
+        if had_failover {
+            self.warnings
+                .push("leader epochs start again, so restart producers that use librdkafka".into());
+        }
         let active = target
             .admin("delete the groups", async |admin| {
                 admin.delete_dynamic_configs().await?;
@@ -100,7 +112,11 @@ impl<'a> ProjectSetup<'a> {
                 "group {group:?} had members; a consumer that still runs may keep its old position"
             )
         }));
-        self.add_missing(&[]).await
+        self.add_missing(&[]).await.map_err(|failure| {
+            failure
+                .fact("the old topics are deleted")
+                .hint("run `chronik-dev reset` again when the cause is gone")
+        })
     }
 
     async fn add_missing(mut self, older_topics: &[TopicView]) -> Result<Vec<String>, Failure> {

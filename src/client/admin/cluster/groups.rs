@@ -145,7 +145,7 @@ impl ClusterAdmin {
             }
             match self.delete_group(&name).await {
                 Err(error) if error.code() == Some(ErrorCode::NON_EMPTY_GROUP) => {
-                    drop(active.insert(name))
+                    active.insert(name);
                 }
                 result => result?,
             }

@@ -34,16 +34,34 @@ pub struct RecordsQuery {
     before: String,
 }
 
-/// Lists a topic's records for the browser page. Responds with the newest records in the offset range that `query`
-/// requests, newest first, and with each partition's start and end offsets. The HTTP status is 404 for an unknown
-/// topic, and 503 while a partition has no leader.
+/// Responds with the newest records that `query` selects, the offset range of each partition, and the partitions that
+/// are offline. The HTTP status is 404 for an unknown topic, and 503 if no partition can be read.
 pub async fn records(State(api): State<SearchApi>, Query(query): Query<RecordsQuery>) -> Response {
     respond(read_page(&api, &query).await)
 }
 
 async fn read_page(api: &SearchApi, query: &RecordsQuery) -> Result<Value, CallError> {
     let admin = connect(api).await?;
-    let ranges = admin.ranges(&query.topic, query.partition).await?;
+    let (mut ranges, mut offline) = (BTreeMap::new(), BTreeMap::new());
+    let partitions = 0..admin.topic(&query.topic)?.partitions.len() as u32;
+    for partition in
+        partitions.filter(|partition| query.partition.is_none_or(|only| only == *partition))
+    {
+        match admin.range(&query.topic, partition).await {
+            Ok(range) => {
+                ranges.insert(partition, range);
+            }
+            Err(error) => {
+                offline.insert(partition, error);
+            }
+        }
+    }
+    if ranges.is_empty()
+        && let Some((_, error)) = offline.pop_first()
+    {
+        return Err(error);
+    }
+    let offline: Vec<_> = offline.into_keys().collect();
     let (mut wanted, from, before) = (ranges.clone(), offsets(&query.from), offsets(&query.before));
     for (partition, range) in &mut wanted {
         range.start = range.start.max(from.get(partition).copied().unwrap_or(0));
@@ -63,7 +81,7 @@ async fn read_page(api: &SearchApi, query: &RecordsQuery) -> Result<Value, CallE
         .map(|(partition, record)| shortened(partition, record))
         .collect();
     Ok(
-        json!({ "id": admin.topic(&query.topic)?.id, "ranges": ranges, "records": records, "full": is_full }),
+        json!({ "id": admin.topic(&query.topic)?.id, "ranges": ranges, "offline": offline, "records": records, "full": is_full }),
     )
 }
 

@@ -27,11 +27,21 @@ impl CrashTest<'_> {
         }
         self.claim_members().await?;
         self.spawn_second().await?;
-        self.delay_work_during_rebalance().await?;
+
         let status = self.wait_for_second().await?;
         self.pass_time(Load::Steady, MOMENT).await?;
         self.stop_second().await?;
-        Ok(status)
+        if status != RoundStatus::Passed
+            || self.service.instances.len() > 1
+            || self.outputs().is_empty()
+        {
+            return Ok(status);
+        }
+        // Both joins are needed: a hold fills the queue of a worker, but lets a batching service empty its buffer.
+        self.claim_members().await?;
+        self.spawn_second().await?;
+        self.delay_work_during_rebalance().await?;
+        self.wait_for_second().await
     }
 
     /// Lets the first instance get its partitions back while it has records in hand. It must then catch up alone.

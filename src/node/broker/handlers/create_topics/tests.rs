@@ -143,7 +143,7 @@ fn create_topics_rejects_unknown_and_invalid_configs() {
     assert_eq!(refused(with_config("retention.ms", None)).0, 40);
     let (code, message) = refused(with_config("no.such", Some("x")));
     assert_eq!(code, 40);
-    assert!(message.contains("known are"), "{message}");
+    assert_eq!(message, "unknown topic config \"no.such\"");
 }
 
 #[test]

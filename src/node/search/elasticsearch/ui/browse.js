@@ -81,6 +81,8 @@ async function pollRecords(turn) {
 }
 
 function showRecords(page) {
+  // The tail continues an offline partition where it has stopped.
+  page.ranges = { ...browsing.shown?.ranges, ...page.ranges };
   // A full page may have skipped records, so it replaces the list.
   const earlier = page.full ? null : browsing.shown;
   const records = [...page.records, ...(earlier?.records ?? [])].slice(0, TAIL_RECORDS);
@@ -89,7 +91,8 @@ function showRecords(page) {
   browsing.shown = { ...page, records, full: page.full || earlier?.full || records.length === TAIL_RECORDS };
   $("older").disabled = !browsing.shown.full;
   const offsets = Object.values(page.ranges).reduce((sum, range) => sum + range.end - range.start, 0);
-  const summary = `${counted(records.length, "record")}, newest first, of ${counted(offsets, "offset")}`;
+  const summary = `${counted(records.length, "record")}, newest first, of ${counted(offsets, "offset")}`
+    + page.offline.map((partition) => `; partition ${partition} is offline`).join("");
   if ($("browse-summary").textContent !== summary) $("browse-summary").textContent = summary;
 }
 

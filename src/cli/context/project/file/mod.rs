@@ -133,7 +133,7 @@ impl ProjectFile {
                 .feed
                 .iter()
                 .map(|feed| self.feed(feed))
-                .collect(),
+                .collect::<Result<_, _>>()?,
             feed_command: keys
                 .crash_test
                 .feed_command
@@ -161,6 +161,7 @@ impl ProjectFile {
         all_settings.extend(overrides);
         for (name, keys) in &keys.topics {
             let topic = self.topic(name, keys, project.nodes)?;
+            self.check_fit(&topic, &project, &all_settings)?;
             if let Some(path) = &keys.seed {
                 project
                     .seeds
@@ -264,13 +265,57 @@ impl ProjectFile {
         })
     }
 
-    fn seed(&self, path: &Path, topic: &NewTopic, settings: &Settings) -> Result<Seed, Failure> {
+    /// Finds what the brokers would reject, because `reset` has deleted the old topics by then.
+    fn check_fit(
+        &self,
+        topic: &NewTopic,
+        project: &Project,
+        settings: &Settings,
+    ) -> Result<(), Failure> {
+        let all = project.topics.values().chain([topic]);
+        let partitions: usize = all
+            .map(|topic| topic.partitions.unwrap_or(settings.num_partitions()) as usize)
+            .sum();
+        let nodes = usize::from(project.nodes.unwrap_or(defaults::MAX_NODES));
+        let why = if self.checks_configs && partitions > settings.max_partitions() {
+            "the topics have more partitions than the setting max.partitions allows"
+        } else if topic.replication_factor.is_none() && settings.replication_factor(nodes) > nodes {
+            "default.replication.factor exceeds the number of nodes"
+        } else if ["__consumer_offsets", "__transaction_state"].contains(&topic.name.as_str()) {
+            "the brokers create this topic themselves"
+        } else if project
+            .topics
+            .keys()
+            .any(|other| other.replace('.', "_") == topic.name.replace('.', "_"))
+        {
+            "two topics may not differ only in dots and underscores"
+        } else {
+            return Ok(());
+        };
+        Err(self.mistake(&["topics", &topic.name], why))
+    }
+
+    /// Resolves the path of records that will be served to all local users.
+    fn records_file(&self, key: &[&str], path: &Path) -> Result<PathBuf, Failure> {
         let path = self.directory().join(path);
+        if !self.is_trusted
+            && path
+                .canonicalize()
+                .is_ok_and(|real| !real.starts_with(self.directory()))
+        {
+            return Err(self.mistake(
+                key,
+                "the file belongs to another user, so it may only name files in its directory",
+            ));
+        }
+        Ok(path)
+    }
+
+    fn seed(&self, path: &Path, topic: &NewTopic, settings: &Settings) -> Result<Seed, Failure> {
+        let key = ["topics", &topic.name, "seed"];
+        let path = self.records_file(&key, path)?;
         let content = read_regular(&path).map_err(|error| {
-            self.mistake(
-                &["topics", &topic.name, "seed"],
-                format!("cannot read {}: {error}", path.display()),
-            )
+            self.mistake(&key, format!("cannot read {}: {error}", path.display()))
         })?;
         let configs = topic.configs.iter().cloned().collect();
         Seed::parse(
@@ -302,11 +347,15 @@ impl ProjectFile {
         Ok(configs.into_iter().collect())
     }
 
-    fn feed(&self, feed: &str) -> String {
-        feed.split_once('=').map_or_else(
-            || feed.to_owned(),
-            |(topic, samples)| format!("{topic}={}", self.directory().join(samples).display()),
-        )
+    fn feed(&self, feed: &str) -> Result<String, Failure> {
+        let Some((topic, samples)) = feed.split_once('=') else {
+            return Ok(feed.to_owned());
+        };
+        Ok(format!(
+            "{topic}={}",
+            self.records_file(&["crash-test", "feed"], samples.as_ref())?
+                .display()
+        ))
     }
 
     fn rule(&self, text: &str) -> Result<Rule, Failure> {
@@ -422,64 +471,4 @@ fn text_of(value: &Value) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn foreign_file(text: &str) -> ProjectFile {
-        ProjectFile {
-            path: "/project/chronik.toml".into(),
-            text: text.into(),
-            is_trusted: false,
-            checks_configs: true,
-        }
-    }
-
-    #[test]
-    fn a_mistake_is_reported_with_its_line_and_the_nearest_key() {
-        for (text, line, ending) in [
-            ("nodes = 3\nprots = [1]", 2, "did you mean ports?"),
-            ("[topics.a]\n\npartition = 1", 3, "did you mean partitions?"),
-            (
-                "[settings]\nlog.roll.ms = 1\nlog.retention.hour = 1",
-                3,
-                "did you mean log.retention.hours?",
-            ),
-            ("[topics.a.config]\n'retention.ms' = 'x'", 2, "at least -1"),
-            ("nodes = 3\nports = [9092]", 2, "one for each node"),
-        ] {
-            let message = foreign_file(text)
-                .parse(None, &Settings::DEFAULTS)
-                .unwrap_err()
-                .message;
-            assert!(
-                message.contains(&format!("line {line}:")) && message.ends_with(ending),
-                "{message}"
-            );
-        }
-    }
-
-    #[test]
-    fn only_a_file_of_this_user_may_name_commands() {
-        for text in [
-            "engine = 'kafka'",
-            "engine_home = 'jars'",
-            "crash-test.feed_command = 'x'",
-            "crash-test.expect = ['a -> exec:x']",
-        ] {
-            let message = foreign_file(text)
-                .parse(None, &Settings::DEFAULTS)
-                .unwrap_err()
-                .message;
-            assert!(message.ends_with("may not run commands"), "{message}");
-            ProjectFile {
-                is_trusted: true,
-                ..foreign_file(text)
-            }
-            .parse(None, &Settings::DEFAULTS)
-            .unwrap();
-        }
-        foreign_file("crash-test.expect = ['a -> b']")
-            .parse(None, &Settings::DEFAULTS)
-            .unwrap();
-    }
-}
+mod tests;

@@ -87,3 +87,10 @@ fn the_produce_command_plays_back_the_json_output_of_the_consume_command() {
         "1 message acked before it",
     );
 }
+
+#[test]
+fn a_group_consumer_skips_to_the_log_start_if_its_offset_was_deleted() {
+    let user = with_ten_orders();
+    user.script("chronik-dev group reset g --topic orders --to 1; chronik-dev topic truncate orders; echo new | chronik-dev produce orders");
+    assert_eq!(user.script("chronik-dev consume orders -g g -n 1"), "new\n");
+}

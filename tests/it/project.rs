@@ -136,6 +136,18 @@ fn neither_a_test_nor_another_project_resets_the_stored_cluster() {
     assert_eq!(user.script(VALUES), "1\n2\n");
 }
 
+#[test]
+fn the_reset_command_deletes_nothing_if_the_file_needs_a_setting_that_is_not_in_effect() {
+    let user = project(&format!("nodes = 1\n{ORDERS}"), 1);
+    user.script("chronik-dev up -d");
+    user.file(
+        "chronik.toml",
+        "settings.max.partitions = 5000\ntopics.wide.partitions = 2000",
+    );
+    user.expect("chronik-dev reset", 2, "max.partitions");
+    assert_eq!(user.script(VALUES), "1\n");
+}
+
 #[tokio::test]
 async fn the_reset_command_removes_records_topics_groups_and_transactions() {
     let user = project(&format!("name = 'dev'\nnodes = 1\n{ORDERS}"), 2);

@@ -12,6 +12,7 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::counted;
+use crate::model::configs::{DefaultValueInputs, broker_keys};
 use crate::model::{ClusterSpec, Settings};
 use crate::supervisor::HealScope;
 
@@ -44,7 +45,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let project = Project::load(
         project_file(args, &cluster, &spec)?,
         Some(spec.engine.name()),
-        &spec.settings,
+        &settings_in_effect(&spec),
     )?;
     let mut warnings = block_on(async {
         let (setup, handle) = (
@@ -98,4 +99,19 @@ fn project_file(
         )));
     }
     Ok(here.or(own))
+}
+
+/// Includes the defaults, because a setting that was added to the file does not apply before the next start.
+fn settings_in_effect(spec: &ClusterSpec) -> Settings {
+    let inputs = DefaultValueInputs {
+        settings: &spec.settings,
+        nodes: spec.nodes(),
+        replicas: spec.settings.replication_factor(spec.nodes()),
+    };
+    let mut settings = spec.settings.clone();
+    for key in broker_keys() {
+        // Another engine may have a value that ours refuses. It is in `settings` already.
+        drop(settings.set(key.name, &key.default_value(&inputs)));
+    }
+    settings
 }

@@ -99,10 +99,17 @@ impl ReadyCluster {
                     .parse()
                     .expect("a running cluster has a valid name"),
             );
-            warnings = ProjectSetup::lock(project, &Cluster { name })
-                .await?
-                .apply()
-                .await?;
+            let applied = async {
+                ProjectSetup::lock(project, &Cluster { name })
+                    .await?
+                    .apply()
+                    .await
+            };
+            // With the code NOT_RUNNING, `up` would start a cluster again that the user has stopped meanwhile.
+            warnings = applied.await.map_err(|failure| Failure {
+                code: "SETUP_FAILED",
+                ..failure
+            })?;
             status.took_ms = status
                 .took_ms
                 .map(|ms| ms + began.elapsed().as_secs_f64() * 1e3);

@@ -470,7 +470,16 @@ async fn fetch_from(
         Some(connection) => connection,
         None => Connection::open(addr, TIMEOUT).await?,
     };
-    let fetched = fetch(&connection, topic, positions).await?;
+    let mut fetched = fetch(&connection, topic, positions).await?;
+    for part in &mut fetched {
+        // Brokers send this error without the log start offset.
+        if part.error == Some(ErrorCode::OFFSET_OUT_OF_RANGE) && part.log_start < 0 {
+            let leader = admin::Admin::connect(addr, TIMEOUT).await?;
+            part.log_start = leader
+                .list_offset(topic, part.partition, admin::OffsetSpec::Earliest)
+                .await?;
+        }
+    }
     Ok((connection, fetched))
 }
 

@@ -6,10 +6,10 @@ use futures::future::try_join_all;
 
 use crate::cli::output::mistake;
 use crate::cli::output::outcome::Failure;
-use crate::client::CallError;
 use crate::client::admin::ClusterAdmin;
 use crate::client::json_record::InputRecord;
 use crate::client::producer::now_ms;
+use crate::client::{CallError, ErrorCode};
 use crate::model::configs::TopicConfigs;
 use crate::protocol::records::{BatchBuilder, HEADER_LEN};
 use crate::supervisor::SeedState;
@@ -88,13 +88,15 @@ impl Seed {
     ///
     /// All attempts use the producer id in `state` and the same sequence numbers, so the broker discards duplicates
     /// (KIP-98).
+    ///
+    /// Returns `false` if an interrupted seed cannot be continued, because the broker no longer knows where it ended.
     pub async fn write(
         &self,
         admin: &ClusterAdmin,
         topic: &str,
         state: SeedState,
         attempt: SeedAttempt,
-    ) -> Result<(), CallError> {
+    ) -> Result<bool, CallError> {
         let mut shares = std::collections::BTreeMap::<_, Vec<_>>::new();
         for (number, record) in (0..).zip(&self.records) {
             shares
@@ -103,21 +105,17 @@ impl Seed {
                 .push(record);
         }
         let writes = shares.into_iter().map(async |(partition, records)| {
-            let mut next = match attempt {
-                SeedAttempt::First => 0,
+            let next = match attempt {
+                SeedAttempt::First => Some(0),
                 SeedAttempt::Resumed => {
                     admin
                         .next_sequence(topic, partition, state.producer_id)
-                        .await? as usize
+                        .await?
                 }
             };
-            // Retention or the user has deleted the records that would show how far the earlier attempt came.
-            if attempt == SeedAttempt::Resumed
-                && next == 0
-                && admin.range(topic, partition).await?.start > 0
-            {
-                return Ok(());
-            }
+            let Some(mut next) = next.map(|sequence| sequence as usize) else {
+                return Ok(false);
+            };
             while next < records.len() {
                 let batch = self.first_batch(&records[next..]).producer(
                     state.producer_id,
@@ -125,11 +123,16 @@ impl Seed {
                     next as i32,
                 );
                 next += batch.len();
-                admin.append(topic, partition, batch.build()).await?;
+                match admin.append(topic, partition, batch.build()).await {
+                    Err(error) if error.code() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE) => {
+                        return Ok(false);
+                    }
+                    result => result?,
+                }
             }
-            Ok(())
+            Ok::<_, CallError>(true)
         });
-        try_join_all(writes).await.map(drop)
+        Ok(!try_join_all(writes).await?.contains(&false))
     }
 
     /// The number of records in the batch does not depend on the time, so a resumed attempt builds the same batches.

@@ -198,11 +198,14 @@ impl<'a> ProjectSetup<'a> {
                 .map_or(0, |first| first.replicas.len() as u16),
         );
         if let Some(count) = wanted.partitions.filter(|count| *count < partitions) {
-            self.note_difference(topic, &format!("has {partitions} partitions, not {count}"));
+            self.note_difference(
+                &topic.name,
+                &format!("has {partitions} partitions, not {count}"),
+            );
         }
         if let Some(count) = self.replicas(wanted).filter(|count| *count != replicas) {
             self.note_difference(
-                topic,
+                &topic.name,
                 &format!("has replication factor {replicas}, not {count}"),
             );
         }
@@ -257,10 +260,12 @@ impl<'a> ProjectSetup<'a> {
                 return Ok(Some(SeedAttempt::First));
             }
             Some(state) if state.is_complete => {
-                self.note_difference(topic, "has an earlier version of its seed");
+                self.note_difference(&topic.name, "has an earlier version of its seed");
             }
-            Some(_) => self.note_difference(topic, "has a part of an earlier version of its seed"),
-            None => self.note_difference(topic, "already has records, and is not seeded"),
+            Some(_) => {
+                self.note_difference(&topic.name, "has a part of an earlier version of its seed");
+            }
+            None => self.note_difference(&topic.name, "already has records, and is not seeded"),
         }
         Ok(None)
     }
@@ -280,7 +285,8 @@ impl<'a> ProjectSetup<'a> {
         attempts: &BTreeMap<&str, Cell<SeedAttempt>>,
     ) -> Result<(), Failure> {
         self.dir.save_project_state(&self.state)?;
-        self.target
+        let results = self
+            .target
             .admin("write the seed records", async |admin| {
                 try_join_all(attempts.iter().map(|(topic, attempt)| {
                     self.project.seeds[*topic].write(
@@ -293,16 +299,21 @@ impl<'a> ProjectSetup<'a> {
                 .await
             })
             .await?;
-        for (topic, state) in &mut self.state.seeds {
-            state.is_complete |= attempts.contains_key(topic.as_str());
+        for (topic, is_complete) in attempts.keys().zip(results) {
+            self.state
+                .seeds
+                .entry((*topic).to_owned())
+                .and_modify(|state| state.is_complete = is_complete);
+            if !is_complete {
+                self.note_difference(topic, "lacks the rest of an interrupted seed");
+            }
         }
         Ok(())
     }
 
-    fn note_difference(&mut self, topic: &TopicView, what: &str) {
+    fn note_difference(&mut self, topic: &str, what: &str) {
         self.warnings.push(format!(
-            "topic {} {what}; `chronik-dev reset` deletes all data and applies the file",
-            topic.name
+            "topic {topic} {what}; `chronik-dev reset` deletes all data and applies the file"
         ));
     }
 }

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use kafka_protocol::messages::DescribeProducersRequest;
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
 
 use super::{CALL_TIMEOUT, ClusterAdmin};
-use crate::client::admin::OffsetSpec;
+use crate::client::admin::{OffsetSpec, topic_name};
 use crate::client::consumer::{FetchedPartition, Position, fetch};
 use crate::client::producer::{Acks, produce_request};
 use crate::client::{CallError, ErrorCode};
@@ -78,15 +80,35 @@ impl ClusterAdmin {
             .collect())
     }
 
-    /// Returns the sequence number that the producer's next batch in this partition must have, or 0 if the log has no
-    /// batch of that producer. Reads the whole log, and fails if the partition's leader does not answer.
+    /// The sequence number after a producer's last batch in a partition, or 0 if it has written none. `None` if that is
+    /// unknown, because the leader has forgotten the producer and has deleted records. Fails if the leader does not answer.
     pub async fn next_sequence(
         &self,
         topic: &str,
         partition: u32,
         producer_id: i64,
-    ) -> Result<i32, CallError> {
-        let (mut unread, mut next) = (self.range(topic, partition).await?, 0);
+    ) -> Result<Option<i32>, CallError> {
+        let (leader, mut unread) = (
+            self.leader(topic, partition).await?,
+            self.range(topic, partition).await?,
+        );
+        let wanted = TopicRequest::default()
+            .with_name(topic_name(topic))
+            .with_partition_indexes(vec![partition.cast_signed()]);
+        let response = leader
+            .call(DescribeProducersRequest::default().with_topics(vec![wanted]))
+            .await?;
+        let described = leader.only(leader.only(response.topics)?.partitions)?;
+        leader.check(described.error_code, None)?;
+        if let Some(known) = described
+            .active_producers
+            .iter()
+            .find(|known| known.producer_id.0 == producer_id)
+        {
+            return Ok(Some(known.last_sequence + 1));
+        }
+        // The leader forgets a producer after a day, but its batches stay in the log.
+        let mut next = (unread.start == 0).then_some(0);
         while !unread.is_empty() {
             let fetched = self.fetch(topic, partition, unread.start).await?;
             let last = fetched
@@ -94,7 +116,7 @@ impl ClusterAdmin {
                 .iter()
                 .rfind(|batch| batch.producer_id == producer_id);
             next = last.map_or(next, |batch| {
-                batch.base_sequence + batch.last_offset_delta + 1
+                Some(batch.base_sequence + batch.last_offset_delta + 1)
             });
             unread.start = fetched.next;
         }

@@ -130,7 +130,7 @@ fn respond(
         operations: topic_operations(request.include_topic_authorized_operations),
     };
     let mut brokers = view.brokers();
-    if planted_bugs::hides_brokers(view.spec, brokers.len()) {
+    if planted_bugs::hides_brokers(view.spec, view.live.len()) {
         brokers.clear();
     }
     let named_topics = request.topics.as_ref().map_or(0, Vec::len);

@@ -18,7 +18,8 @@ const NO_BROKER: BrokerId = BrokerId(-1);
 pub struct ClusterView<'a> {
     pub spec: &'a NodeSpec,
     pub image: Arc<MetadataImage>,
-    live: Vec<NodeId>,
+    /// The nodes that are not known to be down.
+    pub live: Vec<NodeId>,
     recently_failed: Vec<NodeId>,
     controller: Option<NodeId>,
     leadership: Box<dyn Fn(GroupId) -> Leadership + Send + 'a>,

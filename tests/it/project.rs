@@ -47,16 +47,16 @@ fn repeating_the_up_command_adds_what_is_missing_and_seeds_once() {
     assert_eq!(user.script(VALUES), "1\n2\n3\n4\n");
 }
 
-#[tokio::test]
-async fn a_seed_continues_without_duplicates_after_the_cluster_was_killed() {
-    // Each batch has one record, so the seed takes long enough for the kill.
+/// Runs the `up` command with these arguments, and returns when it has written a part of 8000 seed records.
+async fn begin_seed(arguments: &[&str]) -> (User, Foreground) {
+    // Each batch has one record, so the seed takes long enough to be interrupted.
     let user = project(
         &format!("name = 'dev'\nnodes = 1\n{ORDERS}config.max.message.bytes = 100"),
         8000,
     );
-    let mut up = user.command(&["up"]);
+    let mut up = user.command(arguments);
     up.current_dir(user.path(""));
-    let mut up = Foreground::spawn(up);
+    let up = Foreground::spawn(up);
     until("the seed has begun", async || {
         let topic = user.json(&["topic", "describe", "orders"]).1;
         (topic["data"]["partitions"][0]["log_end"].as_i64() > Some(10))
@@ -64,6 +64,37 @@ async fn a_seed_continues_without_duplicates_after_the_cluster_was_killed() {
             .ok_or(topic.to_string())
     })
     .await;
+    (user, up)
+}
+
+#[tokio::test]
+async fn an_interrupted_seed_does_not_write_deleted_records_again() {
+    let (user, mut up) = begin_seed(&["up", "-d"]).await;
+    up.signal(Signal::SIGKILL);
+    up.child.wait().unwrap();
+    user.script("chronik-dev topic truncate orders; chronik-dev up -d");
+
+    let topic = user.json(&["topic", "describe", "orders"]).1;
+    let end = |partition: usize| {
+        topic["data"]["partitions"][partition]["log_end"]
+            .as_i64()
+            .unwrap()
+    };
+    assert_eq!(end(0) + end(1), 8000);
+    assert!(user.script(VALUES).ends_with("\n8000\n"));
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_stopped_during_its_seed_stays_stopped() {
+    let (user, mut up) = begin_seed(&["up", "-d"]).await;
+    user.script("chronik-dev down");
+    assert_eq!(up.child.wait().unwrap().code(), Some(6));
+    user.expect("chronik-dev ls", 0, "stopped");
+}
+
+#[tokio::test]
+async fn a_seed_continues_without_duplicates_after_the_cluster_was_killed() {
+    let (user, mut up) = begin_seed(&["up"]).await;
     up.signal(Signal::SIGKILL);
     up.child.wait().unwrap();
     assert!(up.stdout.next().is_none(), "READY came before the kill");

@@ -390,6 +390,17 @@ fn differs_in_retention(change: &Difference<'_>) -> bool {
                 && after.hash == before.hash
                 && (begins_later || same_records(&before.records, &after.records))
         }
+        (Event::Read(before), Event::Read(after)) => {
+            let has_expired = change.history.attempts.iter().any(|ack| {
+                let expired_below = ack.last_offset().map(|last| minimum.may_expire(last + 1));
+                ack.partition == after.partition
+                    && ack.sent <= after.answered
+                    && Some(after.offset) < expired_below
+            });
+            after.answer == ReadAnswer::Error { code: 1 }
+                && has_expired
+                && keeps_the_position(change.history, before, after)
+        }
         _ => false,
     }
 }

@@ -252,3 +252,41 @@ fn the_checker_accepts_output_after_the_offset_commit_if_the_app_was_killed_in_b
     committed().acked("ab").finds(&[EarlyCommit]);
     committed().fault(APP_KILL).after(1).acked("ab").finds(&[]);
 }
+
+#[test]
+fn the_advice_for_a_lost_record_depends_on_what_happened_after_its_fetch() {
+    let assert_advice = |run: Run, advice| {
+        let details = run.report().findings[0].details.join("\n");
+        assert!(details.contains(advice), "{details}");
+    };
+    let lose_one = |run: Run| {
+        run.expect("in -> out")
+            .stored("in", "ab")
+            .fetched(0, 2)
+            .acked("a")
+            .committed(2)
+    };
+    let with_incident = |kind| {
+        lose_one(run()).with(|run| {
+            run.traffic.incidents.push(Incident {
+                client: 0,
+                at: Duration::from_secs(1),
+                kind,
+            })
+        })
+    };
+
+    assert_advice(lose_one(run()).fault(APP_KILL), "commit only after");
+    assert_advice(
+        with_incident(IncidentKind::Rebalance),
+        "partitions are revoked",
+    );
+    let aborted = with_incident(IncidentKind::Error(22))
+        .with(|run| run.traffic.commits[0].transactional = true);
+    assert_advice(aborted, "seek back");
+    let stopping = run().fault(Fault::Application(ServiceFault::Stop)).after(1);
+    assert_advice(
+        lose_one(stopping).fault(Fault::Application(ServiceFault::Exit)),
+        "on SIGTERM",
+    );
+}

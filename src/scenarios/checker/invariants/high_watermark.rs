@@ -214,7 +214,8 @@ fn known_ends(facts: &HistoryIndex<'_>) -> Vec<StartsAndKnownOffsets> {
             ack.last_offset().map(|last| last + 1),
         )
     });
-    let mut partitions = vec![StartsAndKnownOffsets::default(); facts.partitions.len()];
+    let empty_log = KnownSince::new(Micros(0), 0, 0);
+    let mut partitions = vec![(Vec::new(), vec![empty_log]); facts.partitions.len()];
     for (partition, at, end) in fetched.chain(listed).chain(acked) {
         let (_, known) = &mut partitions[facts.number(partition)];
         known.extend(end.map(|end| KnownSince::new(at, end, 0)));
@@ -350,6 +351,20 @@ mod tests {
         };
         assert_eq!(result(4), InvariantResult::Passed, "others are stored too");
         assert_eq!(result(3), InvariantResult::Failed);
+    }
+
+    #[test]
+    fn the_check_fails_if_the_first_fetch_of_an_empty_log_gets_offset_out_of_range() {
+        let refused = Read {
+            answer: ReadAnswer::Error {
+                code: OFFSET_OUT_OF_RANGE,
+            },
+            ..read(0, 50, 0, &[])
+        };
+        assert_eq!(
+            result(HistoryBuilder::new().event(Event::Read(refused))),
+            InvariantResult::Failed
+        );
     }
 
     #[test]
